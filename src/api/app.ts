@@ -13,6 +13,7 @@ import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { makeDocument } from "./document.ts";
 import { asDavitError, problemResponse } from "./errors.ts";
 import { checkHost } from "./host-check.ts";
+import { imageHandlers } from "./images.ts";
 import { ingressHandlers } from "./ingress.ts";
 import { jobHandlers } from "./jobs.ts";
 import { KeptAnswers } from "./kept-answers.ts";
@@ -86,6 +87,7 @@ function handlersOf(parts: Parts): Handlers<Contract> {
     ...ingressHandlers(parts),
     ...volumeHandlers(parts),
     ...volumeBackupHandlers(parts),
+    ...imageHandlers(parts),
     ...secretHandlers(parts),
   };
 }

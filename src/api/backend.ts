@@ -13,6 +13,7 @@ import type { NodeIngressFigures } from "../core/model/ingress-figures.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { World } from "../core/model/world.ts";
+import type { BlobStore } from "../images/blob-store.ts";
 
 export type Mutated<Result> = {
   readonly result: Result;
@@ -75,6 +76,8 @@ export interface Backend {
   backup(): Promise<PackedBackup>;
   /** The key that opens the copies of the state on the nodes, and how old they are. */
   recovery(): RecoveryView;
+  /** The layers of stored images. */
+  readonly blobs: BlobStore;
   /** Joins a host, in the name of `actor`; resolves with its id once it is ready. Rejects with DavitError. Aborting stops at the next step. */
   join(
     request: JoinRequest,

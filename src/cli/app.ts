@@ -8,6 +8,7 @@ import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import { helpFlags } from "./help.ts";
+import { IMAGE_COMMANDS } from "./image/verbs.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
 import { NODE_COMMANDS } from "./node/verbs.ts";
@@ -84,6 +85,7 @@ function rootRoutes() {
       secret: noun("manage secrets that stacks share", SECRET_COMMANDS),
       ingress: noun("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
       certificate: noun("manage TLS certificates", CERTIFICATE_COMMANDS),
+      image: noun("send images to the cluster, without a registry", IMAGE_COMMANDS),
       registry: noun("manage logins to image registries", REGISTRY_COMMANDS),
       token: noun("manage tokens for remote access", TOKEN_COMMANDS),
       rebalance,

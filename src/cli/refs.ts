@@ -31,6 +31,9 @@ export const serviceNames = namesBy(async (client) =>
 );
 export const volumeNames = namesBy(async (client) => (await client("GET /v1/volumes")).map((volume) => volume.name));
 export const secretNames = namesBy(async (client) => (await client("GET /v1/secrets")).map((secret) => secret.name));
+export const imageNames = namesBy(async (client) => [
+  ...new Set((await client("GET /v1/images")).map(({ name }) => name)),
+]);
 export const jobNames = namesBy(async (client) => (await client("GET /v1/jobs")).map((job) => job.name));
 export const stackNames = namesBy(async (client) => (await client("GET /v1/stacks")).map((stack) => stack.name));
 export const tokenNames = namesBy(async (client) => (await client("GET /v1/tokens")).map((token) => token.name));

@@ -1,6 +1,5 @@
 // davit volume export, import and move: data of volumes out of the cluster, into it, and between its nodes.
 
-import { Readable } from "node:stream";
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -66,7 +65,8 @@ export const volumeImport = buildCommand<NodeFlags & WaitingFlags, [string], Cli
         wayOut: `read from a file: davit volume import ${ref} < data.tar`,
       });
     const client = await this.client();
-    const volume = await client.importVolume(ref, node === undefined ? {} : { node }, unzipped(pipeIn()));
+    const { decompressed } = await import("../images/streams.ts");
+    const volume = await client.importVolume(ref, node === undefined ? {} : { node }, decompressed(pipeIn()));
     await untilArrived(this, volume, waiting);
   },
 });
@@ -156,27 +156,4 @@ export async function sayOutcome(context: CliContext, id: string): Promise<void>
   if (last?.type === "volume.transfer_ended")
     throw new DavitError("conflict", last.message, { wayOut: "its services continue with the previous data" });
   say(context, last?.message ?? "done");
-}
-
-const GZIP = [0x1f, 0x8b];
-
-/** An archive as it is, or unpacked if it was compressed. */
-async function* unzipped(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const iterator = pieces[Symbol.asyncIterator]();
-  let head: Uint8Array = new Uint8Array();
-  while (head.length < GZIP.length) {
-    const { done, value } = await iterator.next();
-    if (done === true) break;
-    head = Buffer.concat([head, value]);
-  }
-  async function* whole(): AsyncGenerator<Uint8Array> {
-    if (head.length > 0) yield head;
-    yield* { [Symbol.asyncIterator]: () => iterator };
-  }
-  if (GZIP.some((byte, at) => head[at] !== byte)) return yield* whole();
-  const { createGunzip } = await import("node:zlib");
-  const source = Readable.from(whole());
-  const unpacked = createGunzip();
-  source.on("error", (error) => unpacked.destroy(error));
-  yield* source.pipe(unpacked) as AsyncIterable<Uint8Array>;
 }

@@ -100,6 +100,10 @@ function streams(transport: Transport) {
       const path = pathOf("/v1/volumes/{ref}/data", { ref, ...query });
       return transport.json({ method: "PUT", path, archive }) as Promise<VolumeView>;
     },
+    uploadBlob: async ({ digest, sizeBytes, offset }, archive) => {
+      const path = pathOf("/v1/image-uploads/{digest}", { digest, size: sizeBytes, offset });
+      await transport.json({ method: "PUT", path, archive, headers: { "content-encoding": "gzip" } });
+    },
     serviceLogs: logsOf("/v1/services/{ref}/logs"),
     jobLogs: logsOf("/v1/jobs/{ref}/logs"),
     accessLog: logsOf("/v1/services/{ref}/access-log"),

@@ -50,6 +50,11 @@ export interface DavitClient extends Ask {
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
   /** Resolves when all of the archive has arrived; the volume's `transfer` is there until it is in place. */
   importVolume(ref: string, query: { readonly node?: string }, archive: AsyncIterable<Uint8Array>): Promise<VolumeView>;
+  /** Sends a layer or configuration from `offset` on. `sizeBytes` and `offset` count uncompressed bytes. */
+  uploadBlob(
+    blob: { readonly digest: string; readonly sizeBytes: number; readonly offset: number },
+    gzipped: AsyncIterable<Uint8Array>,
+  ): Promise<void>;
   serviceLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   /** Of one run, by its number; of the newest unless told. */
   jobLogs(ref: string, query?: LogQuery & { readonly run?: number }, signal?: AbortSignal): AsyncIterable<LogMessage>;

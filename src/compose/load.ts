@@ -86,7 +86,7 @@ export function loadStack(input: LoadInput): Loaded {
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, read: input.read }, merged, name);
   const stack = readStack(reader, input, project, merged, name, chosen, secrets);
-  const builds = chosen.flatMap(([key, map]) => readBuild(context, key, map) ?? []);
+  const builds = chosen.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
   return {
     ...finish(reader, trail, merged, stack),
     ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.used }),

@@ -4,6 +4,7 @@ import type { z } from "@hono/zod-openapi";
 import * as access from "./access.ts";
 import * as backups from "./backups.ts";
 import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
+import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
 import * as nodes from "./nodes.ts";
@@ -25,6 +26,7 @@ const CONTRACT = {
   ...tasks,
   ...stacks,
   ...access,
+  ...images,
   ...ingress,
   ...volumes,
   ...backups,

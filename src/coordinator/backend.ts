@@ -51,6 +51,7 @@ export type BackendInput = {
   readonly hasher: Hasher;
   readonly nextTick: NextTick;
   readonly refusals: Pick<RefusalLog, "add" | "write">;
+  readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
 };
@@ -93,6 +94,7 @@ export function createBackend(input: BackendInput): Backend {
       await input.refusals.write();
       return await store.audit(sinceSeq, limit);
     },
+    blobs: input.blobs,
     backup: input.backup,
     recovery: input.recovery,
     join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),

@@ -16,6 +16,7 @@ import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core
 import { parseCidr, renderCidr, servicePool } from "../core/model/subnets.ts";
 import type { State } from "../core/model/world.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
+import { BlobStore } from "../images/blob-store.ts";
 import type { Log } from "../ports/log.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import type { Store } from "../ports/store.ts";
@@ -27,7 +28,7 @@ import { createHasher } from "../system/hasher.ts";
 import { configureLog, createLog } from "../system/log.ts";
 import { createSystemRandom } from "../system/random.ts";
 import { assembleCoordinator, beginState } from "./assemble.ts";
-import { createBackend } from "./backend.ts";
+import { type BackendInput, createBackend } from "./backend.ts";
 import { createBackups } from "./backups.ts";
 import { createCertificateLoop, unitBy } from "./certificates.ts";
 import { initialRecords, issuerSigners, newIssuerKey } from "./keys/begin.ts";
@@ -224,6 +225,20 @@ type AssembleInput = Opened & {
   readonly fatal: (error: DavitError) => void;
 };
 
+/** What both the API and the work on hosts need. */
+function sharedParts({
+  adapters,
+  options,
+  secretKey,
+}: AssembleInput): Adapters & Pick<BackendInput, "provesByDns" | "sealSecret" | "blobs"> {
+  return {
+    ...adapters,
+    provesByDns: options.acme.dnsHook !== undefined,
+    sealSecret: secretSealer(secretKey),
+    blobs: new BlobStore(join(options.dataDir, "images")),
+  };
+}
+
 /** Creates the real ports, the coordinator, its certificates, its work on hosts, and its API. */
 function assemble(input: AssembleInput) {
   const { secretKey, recoveryKey, store, queue, chain, epoch, backup, options, adapters, fatal } = input;
@@ -244,7 +259,7 @@ function assemble(input: AssembleInput) {
     newIssuerKey: () => newIssuerKey(secretKey, clock),
   });
   const binaryFor = createAgentBinaries(options.dataDir, clock);
-  const given = { ...adapters, provesByDns: options.acme.dnsHook !== undefined, sealSecret: secretSealer(secretKey) };
+  const given = sharedParts(input);
   const hosts = createHostWork({ ...given, ...ssh, links, queue, coordinator, trust, binaryFor, unseal: opened });
   const certificates = createCertificateLoop({ ...adapters, options, queue, coordinator, secretKey });
   const recovery = createRecovery({ ...adapters, ...hosts, key: recoveryKey.text, queue, coordinator, backup });

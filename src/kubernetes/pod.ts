@@ -1,5 +1,6 @@
 // The template of a service's pods: its one container, and what Kubernetes has on the pod. Pure.
 
+import { isClusterImage } from "../core/model/image.ts";
 import type { PullPolicy } from "../core/model/service-spec.ts";
 import { annotationsOf, type ServiceContext } from "./context.ts";
 import { type ExportedPort, escapeDollars, type Fields, seconds, some, someOf, type Value } from "./manifest.ts";
@@ -30,6 +31,12 @@ export function podTemplateOf(context: ServiceContext, input: PodInput): Fields 
   const { spec, labels, note } = context;
   const { container } = spec.template;
   noteRuntime(context);
+  if (isClusterImage(container.image))
+    note(
+      "image",
+      "Kubernetes cannot pull an image that only davit stores",
+      "push it to a registry, and name it in image:",
+    );
   const annotations = annotationsOf({ ...container.labels, ...container.runtime.annotations }, "labels", note);
   const { nodeSelector, affinity, topologySpreadConstraints } = placementOf(context, input.mounts.together);
   return {

@@ -84,6 +84,8 @@ export type EngineImage = {
   readonly tags: readonly string[];
   readonly createdAtMs: number;
   readonly sizeBytes: number;
+  /** Digests of its uncompressed layers, the lowest first. Only inspect knows them. */
+  readonly layers?: readonly string[];
   /** The image has a HEALTHCHECK of its own. */
   readonly hasHealthCheck: boolean;
 };
@@ -146,6 +148,12 @@ export interface ExecSession {
   readonly exited: Promise<number>;
   /** Drops the connection. A command with a terminal gets a SIGHUP; any other goes on. */
   close(): void;
+}
+
+/** Images as the tar archives of `docker load` and `docker save`. */
+export interface ImageArchives {
+  loadImage(archive: AsyncIterable<Uint8Array>): Promise<void>;
+  saveImage(reference: string, signal: AbortSignal): AsyncIterable<Uint8Array>;
 }
 
 export interface ContainerEngine {

@@ -12,6 +12,7 @@ import secrets from "../../migrations/0010_secrets.sql" with { type: "text" };
 import volumeTransfers from "../../migrations/0011_volume_transfers.sql" with { type: "text" };
 import volumeBackups from "../../migrations/0012_volume_backups.sql" with { type: "text" };
 import volumeCopies from "../../migrations/0013_volume_copies.sql" with { type: "text" };
+import images from "../../migrations/0014_images.sql" with { type: "text" };
 
 export type Migration = { readonly version: number; readonly name: string; readonly sql: string };
 
@@ -28,4 +29,5 @@ export const MIGRATIONS: readonly Migration[] = [
   { version: 11, name: "volume-transfers", sql: volumeTransfers },
   { version: 12, name: "volume-backups", sql: volumeBackups },
   { version: 13, name: "volume-copies", sql: volumeCopies },
+  { version: 14, name: "images", sql: images },
 ];

@@ -7,6 +7,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
+import { configOf, digestOf } from "../images/archives.ts";
 import { furnish, ownCertificate } from "./furnish.ts";
 import { serve, type Serving } from "./serving.ts";
 
@@ -21,6 +22,8 @@ type Call = readonly [method: string, path: string, body?: unknown];
 
 /** No request: agents work for so many milliseconds. */
 const PASS = "PASS";
+
+const CONFIG = Buffer.from(configOf([]));
 
 /** Each operation once, in an order in which each finds what it needs. */
 function everyCall(): readonly Call[] {
@@ -99,6 +102,11 @@ function everyCall(): readonly Call[] {
     ["GET", "/v1/secrets"],
     ["GET", "/v1/secrets/token"],
     ["DELETE", "/v1/secrets/token"],
+    ["POST", "/v1/image-uploads", { digests: [digestOf(CONFIG)] }],
+    ["PUT", `/v1/image-uploads/${digestOf(CONFIG)}?size=${CONFIG.length}`, CONFIG],
+    ["POST", "/v1/images", { name: "app", config: digestOf(CONFIG) }],
+    ["GET", "/v1/images"],
+    ["DELETE", "/v1/images/app"],
     ["GET", "/v1/certificates"],
     ["GET", "/v1/authority"],
     ["PUT", "/v1/certificates/other", ownCertificate()],

@@ -29,6 +29,8 @@ const REFS: Readonly<Record<string, string>> = {
   "removed-nodes": "n9",
   rollouts: "shop_web",
   secrets: "token",
+  images: "app",
+  "image-uploads": `sha256:${"0".repeat(64)}?size=1`,
   services: "shop_web",
   stacks: "shop",
   tokens: "ci",
@@ -52,6 +54,8 @@ const BODIES: Readonly<Record<string, unknown>> = {
   putCertificate: { certificatePem: "x", keyPem: "x" },
   putRegistry: { username: "ann", password: "y" },
   putSecret: { data: "eQ==" },
+  findMissingBlobs: { digests: [] },
+  addImage: { name: "app", config: `sha256:${"0".repeat(64)}` },
   rebalanceNodes: {},
   rollbackService: {},
   scaleService: { replicas: 3 },
@@ -92,7 +96,17 @@ describe("If-Match", () => {
         .filter(([, { ifMatch }]) => !ifMatch)
         .map(([id]) => id)
         .sort(),
-    ).toEqual(["abandonRemovedNode", "checkNode", "createToken", "joinNode", "rebalanceNodes"]);
+    ).toEqual([
+      "abandonRemovedNode",
+      "addImage",
+      "checkNode",
+      "createToken",
+      "findMissingBlobs",
+      "joinNode",
+      "putBlob",
+      "rebalanceNodes",
+      "removeImage",
+    ]);
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);
   });
 

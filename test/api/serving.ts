@@ -39,7 +39,7 @@ export async function serve(
 ): Promise<Serving> {
   const folder = mkdtempSync(join(tmpdir(), "davit-api-"));
   const socketPath = join(folder, "davit.sock");
-  const backend = await createTestBackend();
+  const backend = await createTestBackend(join(folder, "images"));
   const key = await createIssuerKey();
   const signer = createSigner(() => [{ kid: key.kid, privateJwk: key.privateJwk, createdAtMs: 0 }]);
   const verifier = createVerifier(() => [key.publicJwk]);

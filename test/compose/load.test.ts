@@ -236,7 +236,7 @@ describe("problems", () => {
         "services:\n  web:\n    build: .\n    volumes: [nowhere:/x]\n    x-davit: {on_lease_lost: stop, heath: 1}\n    deploy: {mode: replicated-job}\n",
       ),
     ).join("\n");
-    expect(text).toContain("services.web.build: also needs image:");
+    expect(text).not.toContain("services.web.build");
     expect(text).toContain("volume 'nowhere' is not declared");
     expect(text).toContain("stop is not supported yet: it needs a watchdog");
     expect(text).toContain("did you mean health?");

@@ -20,6 +20,7 @@ import type { NodeIngressFigures } from "../../src/core/model/ingress-figures.ts
 import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
 import type { JoinProgress, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
 import type { State, World } from "../../src/core/model/world.ts";
+import { BlobStore } from "../../src/images/blob-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ExecRequest } from "../../src/ports/container-engine.ts";
 import { REMOVED } from "../../src/ssh/bootstrap/removal.ts";
@@ -208,7 +209,7 @@ class Surroundings {
 export type TestBackend = Surroundings & Backend;
 
 /** A coordinator that has just started for the first time, without nodes. */
-export async function createTestBackend(): Promise<TestBackend> {
+export async function createTestBackend(imagesFolder = "/dev/null/images"): Promise<TestBackend> {
   const around = new Surroundings();
   const { model, file, clock } = around;
   const random = createSystemRandom();
@@ -234,6 +235,7 @@ export async function createTestBackend(): Promise<TestBackend> {
     nextTick: createCalendar(),
     refusals: new RefusalLog({ store, epoch: epoch.epoch, clock, log: silentLog }),
     backup: createBackups({ copy, secretKey, queue, chain, clock }),
+    blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     seal: (text) => seal(secretKey, text),
     sealSecret: secretSealer(secretKey),

@@ -20,6 +20,7 @@ import { loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
 import { RefusalLog } from "../../src/coordinator/refusal-log.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State } from "../../src/core/model/world.ts";
+import { BlobStore } from "../../src/images/blob-store.ts";
 import { openStore } from "../../src/store/open.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
@@ -77,6 +78,7 @@ export async function openRecorded(release: string): Promise<Opened> {
   const nowhere = new Proxy({}, { get: () => unreachable }) as never;
   const refusals = new RefusalLog({ store, epoch: epoch.epoch, clock, log: silentLog });
   const backend = createBackend({
+    blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
     refusals,
     backup: createBackups({ copy, secretKey, queue, chain, clock }),

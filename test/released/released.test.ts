@@ -22,6 +22,7 @@ const LATER = new Set([
   "volumeTransfer",
   "volumeBackup",
   "volumeCopy",
+  "image",
 ]);
 
 /** Sentences for people, and what depends on the moment of the question. */

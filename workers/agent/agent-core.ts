@@ -108,6 +108,7 @@ export class AgentCore implements SessionShared {
       connections: ports.connections,
       leaseLeftMs: (leaseMs) => this.lease.leftOf(leaseMs),
       wiring: ports.wiring,
+      fetchImage: ports.fetchImage,
       onEngineLost: (reason) => this.#watch.lost(reason),
       onStatuses: (changed, gone) => this.#session?.observe(changed, gone),
       onPlanned: (plan) => this.#planned(plan),

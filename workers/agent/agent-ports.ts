@@ -31,6 +31,8 @@ export type AgentPorts = {
   readonly probes: ProbeRunner;
   readonly portOwners: PortOwners;
   readonly wiring: Wiring;
+  /** Resolves when the engine has an image that the cluster stores. Absent: the engine pulls it like any other. */
+  readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
   /** What makes the routes true on this node: the mesh first, the others after it. */
   readonly parts: readonly NetworkPart[];

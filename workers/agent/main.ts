@@ -6,6 +6,7 @@ import { cpus } from "node:os";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { DavitError, reasonOf } from "../../src/core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import type { Verifier } from "../../src/ports/signer.ts";
 import { createSystemClock } from "../../src/system/clock.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { configureLog, createLog, type LogLevel } from "../../src/system/log.ts";
@@ -17,6 +18,8 @@ import { AgentCore } from "./agent-core.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
+import { createImages } from "./images/create-images.ts";
+import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { lookAtPorts } from "./host/listening.ts";
@@ -93,10 +96,10 @@ async function serve(paths: AgentPaths): Promise<number> {
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
-  const { core, reporter, collector, engine, ingress } = await assemble(paths, config);
+  const { core, reporter, collector, engine, ingress, images } = await assemble(paths, config);
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
-  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress });
+  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images });
   const stopping = stopSignal(systemd, core);
   systemd.ready();
   const pulse = keepAlive(systemd, core);
@@ -119,6 +122,7 @@ type Assembled = {
   readonly collector: ImageCollector;
   readonly engine: DockerEngine;
   readonly ingress: IngressPart;
+  readonly images: NodeImages;
 };
 
 async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assembled> {
@@ -134,6 +138,7 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
   const facts = new NodeFactsReader(engine, fixed, () => ownPorts(core));
   const conntrack = new Conntrack(runOnHost);
   const { parts, ingress } = createParts(paths, engine);
+  const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const core: AgentCore = await AgentCore.load(
     {
       engine,
@@ -144,7 +149,8 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
       hasher: createHasher(),
       sealer: createSealer(ensureSecretKey(`${paths.configDir}/secrets.key`)),
       verifier: createVerifier(() => issuerKeys.all),
-      signer: await loadAgentSigner(`${paths.configDir}/agent.key`),
+      signer,
+      fetchImage: (reference) => images.fetch(reference),
       issuerKeys,
       probes: createProbeRunner(engine, clock),
       portOwners: lookAtPorts,
@@ -153,7 +159,7 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
       parts,
       connections: conntrack,
       calls: createCalls(conntrack, ingress, clock),
-      peers: { links: new TcpLinks(), verifierOf: (publicJwk) => createVerifier(() => [publicJwk]) },
+      peers: { links: new TcpLinks(), verifierOf },
     },
     {
       nodeId: config.nodeId,
@@ -172,7 +178,12 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
     core,
     diskOf: () => facts.engineRoot ?? paths.stateDir,
   });
-  return { core, reporter, collector, engine, ingress };
+  const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
+  return { core, reporter, collector, engine, ingress, images };
+}
+
+function verifierOf(publicJwk: string): Verifier {
+  return createVerifier(() => [publicJwk]);
 }
 
 /** Who sees which services are called here: the kernel's doors, and the ingress. */

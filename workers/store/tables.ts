@@ -64,6 +64,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   volumeTransfer: { table: "volume_transfer", columns: {} },
   volumeBackup: { table: "volume_backup", columns: {} },
   volumeCopy: { table: "volume_copy", columns: {} },
+  image: { table: "image", columns: {} },
   network: {
     table: "network",
     columns: { name: ({ name }) => name, stack: ({ stack }) => stack ?? null, idx: ({ index }) => index },

@@ -1,5 +1,7 @@
 // Formats sizes and times for people. Pure.
 
+import { shortReference } from "../../core/model/image.ts";
+
 /** The time since an ISO time, such as "3 s", "5 min", "2 h" or "4 d". */
 export function ago(iso: string, nowMs: number): string {
   return duration(Math.max(0, nowMs - Date.parse(iso)));
@@ -31,5 +33,5 @@ export function shortId(id: string): string {
 
 /** An image without its digest, which is too long for tables. */
 export function shortImage(image: string): string {
-  return image.replace(/@sha256:[0-9a-f]{64}$/, "");
+  return shortReference(image).replace(/@sha256:[0-9a-f]{64}$/, "");
 }

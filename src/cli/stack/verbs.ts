@@ -34,7 +34,7 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
       ...WAIT_FLAGS,
       build: {
         kind: "boolean",
-        brief: "build images with this machine's Docker and push them, before the deployment",
+        brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
         default: false,
       },
       dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
@@ -42,13 +42,18 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
     },
   },
   async func(flags) {
-    const { stack, merged, builds, secrets } = await readCompose(this, flags, async () => {
+    const {
+      stack: written,
+      merged,
+      builds,
+      secrets,
+    } = await readCompose(this, flags, async () => {
       const client = await this.client();
       const volumes = await client("GET /v1/volumes");
       return (name, folder, declared) =>
         volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declared));
     });
-    await buildImages(this, builds, flags);
+    const stack = await buildImages(this, written, builds, flags);
     const given = await readSecrets(this, secrets);
     await deployStack(this, { stack: given.length === 0 ? stack : { ...stack, secrets: given }, merged }, flags);
   },

@@ -50,9 +50,13 @@ const PLAIN = {
   annotations: v("engine", "Docker 24 or newer on the nodes", { merge: "named", runtime: ["annotations", mapOf] }),
   attach: v("ignored", "davit runs services in the background: use davit service logs -f"),
   blkio_config: v("engine", "", { runtime: ["blkio", readBlockIo] }),
-  build: v("davit", "needs image: as well; davit deploy --build builds the image and pushes it to its registry", {
-    merge: "build",
-  }),
+  build: v(
+    "davit",
+    "davit deploy --build builds the image and sends it to the cluster, or to the registry that image: names",
+    {
+      merge: "build",
+    },
+  ),
   cap_add: v("engine", "", { merge: "texts", runtime: ["capAdd", readCapabilities] }),
   cap_drop: v("engine", "", { merge: "texts", runtime: ["capDrop", readCapabilities] }),
   cgroup: v("engine", "host, private", { runtime: ["cgroupNamespace", wordOf(["host", "private"])] }),

@@ -1,5 +1,6 @@
-// build: of a service to what the user's own engine is asked to build. davit's nodes never build: they pull what was pushed. Pure.
+// build: of a service to what the user's own engine is asked to build. davit's nodes never build: they get what was pushed. Pure.
 
+import { builtImageName } from "../../core/model/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, written } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
@@ -38,18 +39,12 @@ export type BuildContext = {
 };
 
 /** What a service builds; undefined if nothing, or if something is wrong with it. */
-export function readBuild(context: BuildContext, name: string, service: MapNode): BuildSpec | undefined {
+export function readBuild(context: BuildContext, stack: string, name: string, service: MapNode): BuildSpec | undefined {
   const { reader } = context;
   const path = `services.${name}.build`;
   const node = written(get(service, "build"));
   if (node === undefined) return undefined;
-  const image = reader.text(get(service, "image"), `services.${name}.image`);
-  if (image === undefined)
-    return reader.problem(
-      node.at,
-      path,
-      "also needs image:, with a registry that the nodes can pull from; davit deploy --build builds and pushes the image",
-    );
+  const image = reader.text(get(service, "image"), `services.${name}.image`) ?? builtImageName(`${stack}_${name}`);
   const map = node.kind === "scalar" ? asMap(node) : reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
   return {

@@ -2,6 +2,7 @@
 // how it was written. Pure but for the files that it names.
 
 import { isImageName } from "../../core/model/image-name.ts";
+import { builtImageName } from "../../core/model/image.ts";
 import type { IngressSpec } from "../../core/model/ingress.ts";
 import type { NextTick } from "../../core/model/job.ts";
 import type { Mount } from "../../core/model/mounts.ts";
@@ -164,7 +165,7 @@ type ServiceParts = {
 function readTemplate(context: ServiceContext, parts: ServiceParts, health: HealthSpec): TaskTemplate {
   const { reader } = context;
   const { map, deploy, extension, path, fullName, isJob } = parts;
-  const own = readContainer(context, map, path);
+  const own = readContainer(context, map, path, fullName);
   const secretEnv = get(extension, "secret_env");
   const container = { ...own, ...context.secrets.readVariables(secretEnv, `${path}.x-davit.secret_env`, own.env) };
   if (container.networkMode === "none" && "port" in health.probe)
@@ -197,7 +198,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
   };
 }
 
-function readContainer(context: ServiceContext, map: MapNode, path: string): ContainerSpec {
+function readContainer(context: ServiceContext, map: MapNode, path: string, fullName: string): ContainerSpec {
   const { reader, environment, keys } = context;
   const rows = keys.at(PATTERN);
   const at = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${path}.${key}`];
@@ -206,7 +207,7 @@ function readContainer(context: ServiceContext, map: MapNode, path: string): Con
   const postStart = readHooks(reader, ...at("post_start"), "post_start", environment);
   const preStop = readHooks(reader, ...at("pre_stop"), "pre_stop", environment);
   return {
-    image: readImage(reader, map, path),
+    image: readImage(reader, map, path) ?? builtImageName(fullName),
     pullPolicy: readPullPolicy(reader, ...at("pull_policy")),
     env: readEnvironment(context, map, path),
     labels: { ...readLabelFiles(context, ...at("label_file")), ...reader.textMap(...at("labels")) },
@@ -220,7 +221,7 @@ function readContainer(context: ServiceContext, map: MapNode, path: string): Con
   };
 }
 
-function readImage(reader: Reader, map: MapNode, path: string): string {
+function readImage(reader: Reader, map: MapNode, path: string): string | undefined {
   const node = get(map, "image");
   const image = reader.text(node, `${path}.image`);
   if (image === undefined && written(get(map, "build")) === undefined) reader.problem(map.at, path, "needs image");
@@ -230,7 +231,7 @@ function readImage(reader: Reader, map: MapNode, path: string): string {
       `${path}.image`,
       `'${image}' is not the name of an image, such as registry.example.org/team/app:1.2${image === image.toLowerCase() ? "" : ": only the tag may have capitals"}`,
     );
-  return image ?? "";
+  return image;
 }
 
 /** By target: two mounts there cannot both be. */

@@ -116,6 +116,7 @@ export class UpToDateServices {
         // no service asks for them without looking at what others have, or none at all
         case "volumePin":
         case "volumeCopy":
+        case "image":
         case "freedAddress":
         case "configFile":
         case "userToken":

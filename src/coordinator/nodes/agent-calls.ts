@@ -134,11 +134,11 @@ async function call(
   throw refusal(node, response.statusCode ?? 0, await readText(node, response));
 }
 
-function headersOf(node: Node, token: string): Record<string, string> {
+export function headersOf(node: Node, token: string): Record<string, string> {
   return { host: node.id, authorization: `Bearer ${token}` };
 }
 
-function refusal(node: Node, status: number, body: string): DavitError {
+export function refusal(node: Node, status: number, body: string): DavitError {
   let message = body;
   try {
     const told = JSON.parse(body) as { message?: string; detail?: string };
@@ -164,7 +164,7 @@ async function* bodyOf(node: Node, response: IncomingMessage): AsyncGenerator<st
   }
 }
 
-async function readText(node: Node, response: IncomingMessage): Promise<string> {
+export async function readText(node: Node, response: IncomingMessage): Promise<string> {
   let text = "";
   for await (const chunk of bodyOf(node, response)) {
     text += chunk;

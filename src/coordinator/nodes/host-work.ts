@@ -15,6 +15,8 @@ import { NodeLinks } from "../../ssh/node-links.ts";
 import { type BackendInput, commandContexts } from "../backend.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { Coordinator } from "../coordinator.ts";
+import { createImageHosts } from "../images/image-hosts.ts";
+import { ImageKeeper } from "../images/image-keeper.ts";
 import type { Trust } from "../keys/trust.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
 import { type AgentCallsInput, createAgentCalls } from "./agent-calls.ts";
@@ -47,7 +49,7 @@ export function openLinks(state: State, unseal: (sealed: string) => string): Lin
 }
 
 type HostWorkInput = Links &
-  Pick<BackendInput, "hasher" | "nextTick" | "provesByDns" | "sealSecret"> & {
+  Pick<BackendInput, "hasher" | "nextTick" | "provesByDns" | "sealSecret" | "blobs"> & {
     readonly queue: CommitQueue;
     readonly clock: Clock;
     readonly random: Random;
@@ -94,6 +96,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
     commit: (build) => queue.commit(build),
     hosts: createCopyHosts(hosts),
   });
+  const images = createImageKeeper(input, callsInput);
   return {
     joins: new Joins({
       ...input,
@@ -114,6 +117,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
       transfers.look();
       backups.start();
       copies.look();
+      images.start();
     },
     stop: () => {
       removedHosts.stop();
@@ -121,8 +125,23 @@ export function createHostWork(input: HostWorkInput): HostWork {
       transfers.stop();
       backups.stop();
       copies.stop();
+      images.stop();
     },
   };
+}
+
+function createImageKeeper(
+  { queue, coordinator, clock, log, blobs }: HostWorkInput,
+  calls: AgentCallsInput,
+): ImageKeeper {
+  return new ImageKeeper({
+    queue,
+    clock,
+    blobs,
+    log: log.with({ part: "images" }),
+    world: () => coordinator.worldOf(queue.state),
+    hosts: createImageHosts(calls, blobs),
+  });
 }
 
 /** Deletes the data of removed volumes with the nodes' own engines. */

@@ -3,6 +3,7 @@
 // Pure.
 
 import { DavitError } from "../model/errors.ts";
+import { shortReference } from "../model/image.ts";
 import { isPublishedBy, type PublishedPort } from "../model/published-port.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import {
@@ -27,6 +28,7 @@ import { deployWarnings } from "./deploy-warnings.ts";
 import { withKnownFolders } from "./folder-volumes.ts";
 import { refuse } from "./fault.ts";
 import { isSame } from "../model/canonical.ts";
+import { withStoredImage } from "./images.ts";
 import { giveBack, hasAddress, serviceAddresses } from "./service-address.ts";
 import { publishedPorts } from "./published-ports.ts";
 import { checkReplicaNames } from "./replica-volumes.ts";
@@ -60,7 +62,8 @@ type Deploy = {
 export function deployStack(wanted: StackSpec, secrets: readonly GivenSecret[] = []): Command<DeployResult> {
   return (state, context) => {
     const known = withKnownFolders(state, wanted, context.hash);
-    const spec = { ...known, services: withSecrets(state, known.name, known.services, secrets) };
+    const services = known.services.map((service) => withStoredImage(state, `deploy ${known.name}`, service));
+    const spec = { ...known, services: withSecrets(state, known.name, services, secrets) };
     checkStack(spec, specsOutside(state, spec.name), context);
     const restarted = restartedWith(spec.services, changedTemplates(state, spec, context));
     refuse(`deploy ${spec.name}`, certificateFaults(spec.services, state));
@@ -154,7 +157,7 @@ function createService(deploy: Deploy, spec: ServiceSpec): void {
   draft.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
   const chosen = chosenPorts(spec, deploy.ports.get(spec.name) ?? []);
   const description = [
-    spec.template.container.image,
+    shortReference(spec.template.container.image),
     renderMode(spec.mode),
     ...chosen,
     ...renderRoutes(spec.ingress ?? []),

@@ -1,7 +1,7 @@
 // Commands for registry logins. The password arrives encrypted: its plain text is never in the state, an event or the audit log. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import type { RegistryLogin } from "../model/records.ts";
+import type { RegistryLogin } from "../model/registry-login.ts";
 import { registryKey } from "../model/registry-key.ts";
 import type { Command } from "./command.ts";
 import { Draft } from "./draft.ts";

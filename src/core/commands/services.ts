@@ -12,6 +12,7 @@ import { certainPortConflict, checkReplicas, checkService } from "./check-spec.t
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
 import { describeMode, describeSpecChange, joinDifferences } from "./describe-change.ts";
 import { checkIndex, Draft, type IfMatch, type Unindexed } from "./draft.ts";
+import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { giveBack } from "./service-address.ts";
 import { tryAgain } from "./try-again.ts";
@@ -62,7 +63,8 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const service = find(state, "update", input);
     const { patch } = input;
     const before = currentVersion(state, service);
-    const spec = patched(specOf(state, service), patch);
+    const wanted = patched(specOf(state, service), patch);
+    const spec = patch.image === undefined ? wanted : withStoredImage(state, `update ${service.name}`, wanted);
     checkService(`update ${service.name}`, spec, context);
     const mode = describeMode(service.mode, spec.mode);
     const isNew = specHashes(spec, context.hash).hash !== before.hash;

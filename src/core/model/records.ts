@@ -8,12 +8,14 @@ import type { TaskState } from "../../contract/words.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
 import type { FreedAddress } from "./freed-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
+import type { StoredImage } from "./image.ts";
 import type { JobRun, JobState } from "./job.ts";
 import type { RemovedNode, VolumeDeletion } from "./left-on-hosts.ts";
 import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
 import type { PublishedPort } from "./published-port.ts";
+import type { RegistryLogin } from "./registry-login.ts";
 import type { Secret, SecretValue } from "./secret.ts";
 import type { Rollout, RolloutState, RolloutWish } from "./rollout.ts";
 import type {
@@ -311,14 +313,6 @@ export type UserToken = {
   readonly revokedAtMs?: WallMs;
 };
 
-/** Credentials of a registry, sealed: never in clear in the store. Key: the registry's host. */
-export type RegistryLogin = {
-  readonly id: string;
-  readonly index: number;
-  readonly username: string;
-  readonly sealedPassword: string;
-};
-
 /** One of the cluster's signing keys. The private half is sealed. Key: kid. */
 export type IssuerKey = {
   readonly id: string;
@@ -349,6 +343,7 @@ export type RecordKinds = {
   readonly volumeTransfer: VolumeTransfer;
   readonly volumeBackup: VolumeBackup;
   readonly volumeCopy: VolumeCopy;
+  readonly image: StoredImage;
   readonly network: Network;
   readonly freedAddress: FreedAddress;
   /** Contents of a config. Key: their SHA-256, so they never change. Written by deploys, dropped by the control loop. */

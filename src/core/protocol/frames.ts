@@ -13,7 +13,7 @@ import type { Measured } from "../model/world.ts";
  * What this build knows. It grows with each thing that older agents would misread (unknown-to-agent.ts). An agent tells its own in
  * `NodeStatus.protocol`.
  */
-export const PROTOCOL_VERSION = 3;
+export const PROTOCOL_VERSION = 4;
 /** The form of the opening: both sides refuse another one. It changes only if no session with older versions is possible any more. */
 export const OPENING_VERSION = 1;
 /** The largest line that either side accepts: a full work document of a few hundred tasks. */

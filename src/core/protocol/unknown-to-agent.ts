@@ -2,8 +2,10 @@
 // cluster works while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/words.ts";
+import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
+import { STORED_IMAGES } from "./image-calls.ts";
 
 /** The lowest PROTOCOL_VERSION whose agents know it, and what it is, for users. */
 type Need = { readonly protocol: number; readonly what: string };
@@ -32,6 +34,8 @@ const NEEDS: readonly ((template: TaskTemplate) => Need | undefined)[] = [
       ? { protocol: FOLDERS, what: "folders of a stack" }
       : undefined,
   ({ container }) => (secretUses(container).length > 0 ? { protocol: SECRETS, what: "secrets" } : undefined),
+  ({ container }) =>
+    isClusterImage(container.image) ? { protocol: STORED_IMAGES, what: "images without a registry" } : undefined,
 ];
 
 /** The lowest PROTOCOL_VERSION whose agents know a kind of health check; undefined for one that only a newer davit has. */

@@ -14,6 +14,7 @@ import {
   type EngineNetwork,
   type ExecRequest,
   type ExecSession,
+  type ImageArchives,
   type LogChunk,
   type LogOptions,
   type RegistryLogin,
@@ -21,6 +22,7 @@ import {
 import { lackOf, renderCreateBody, renderUpdateBody } from "./create-body.ts";
 import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp } from "./http-client.ts";
+import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
 import { pullFaultOf } from "./pull-faults.ts";
 import { LogFrameDecoder, readJsonLines } from "./streams.ts";
@@ -57,7 +59,7 @@ type PullLine = {
   readonly errorDetail?: { readonly message?: string };
 };
 
-export class DockerEngine implements ContainerEngine {
+export class DockerEngine implements ContainerEngine, ImageArchives {
   readonly #http: EngineHttp;
 
   constructor(socketPath: string) {
@@ -244,6 +246,14 @@ export class DockerEngine implements ContainerEngine {
     } finally {
       clearTimeout(timer);
     }
+  }
+
+  loadImage(archive: AsyncIterable<Uint8Array>): Promise<void> {
+    return loadImage(this.#http, archive);
+  }
+
+  saveImage(reference: string, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    return saveImage(this.#http, reference, signal);
   }
 
   async listImages(): Promise<readonly EngineImage[]> {

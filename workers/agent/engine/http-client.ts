@@ -13,6 +13,8 @@ export type EngineCall = {
   readonly method?: "GET" | "POST" | "DELETE";
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: unknown;
+  /** Instead of `body`: a tar archive, sent as it comes. */
+  readonly archive?: AsyncIterable<Uint8Array>;
   readonly headers?: Readonly<Record<string, string>>;
   /** 0: none. */
   readonly timeoutMs?: number;
@@ -75,6 +77,7 @@ export class EngineHttp {
       method: call.method ?? "GET",
       headers: { ...(call.body === undefined ? {} : { "content-type": "application/json" }), ...call.headers },
       ...(call.body === undefined ? {} : { body: JSON.stringify(call.body) }),
+      ...(call.archive === undefined ? {} : { body: call.archive }),
       ...(signal === undefined ? {} : { signal }),
       // Bun's own limit of five minutes would end a long stop or an event stream
       timeout: false,

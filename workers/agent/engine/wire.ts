@@ -50,6 +50,7 @@ export type ImageJson = {
   readonly RepoDigests?: readonly string[] | null;
   readonly Created?: string;
   readonly Size?: number;
+  readonly RootFS?: { readonly Layers?: readonly string[] | null };
   readonly Config?: { readonly Healthcheck?: { readonly Test?: readonly string[] } | null };
 };
 
@@ -158,6 +159,7 @@ export function readImage(json: ImageJson): EngineImage {
     tags: json.RepoTags ?? [],
     createdAtMs: readTime(json.Created ?? "") ?? 0,
     sizeBytes: json.Size ?? 0,
+    layers: json.RootFS?.Layers ?? [],
     hasHealthCheck: test.length > 0 && test[0] !== "NONE",
   };
 }

@@ -14,6 +14,7 @@ import type { BulkContext } from "./context.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
 import { serveHostStream } from "./host-stream.ts";
+import { answerImages } from "./images.ts";
 import { sendLogs } from "./logs.ts";
 import { measurePeers } from "./peers.ts";
 
@@ -31,7 +32,7 @@ const STATUS: Readonly<Record<string, number>> = {
 type Route = {
   readonly scope: string;
   readonly taskId?: string;
-  readonly kind: "logs" | "exec" | "state" | "peers" | "figures" | "access-log" | "host" | "host-stream";
+  readonly kind: "logs" | "exec" | "state" | "peers" | "figures" | "access-log" | "host" | "host-stream" | "images";
 };
 
 /** Listens until `close` is called. */
@@ -55,6 +56,8 @@ export async function serveBulk(
     }
   };
   const server = createServer((request, response) => void answer(context, request, response, counted));
+  // an image may take hours to arrive
+  server.requestTimeout = 0;
   server.on(
     "upgrade",
     (request: IncomingMessage, socket: Duplex, head: Buffer) => void upgrade(context, request, socket, head, counted),
@@ -91,6 +94,7 @@ async function answer(
       return await counted(async () => sendJson(response, 200, await measurePeers(context.core, url.searchParams)));
     if (route.kind === "figures") return sendJson(response, 200, await context.ingress.figures());
     if (route.kind === "host") return await counted(async () => sendJson(response, 200, await runHostCommand(request)));
+    if (route.kind === "images") return sendJson(response, 200, await answerImages(context, url, request));
     if (route.kind === "access-log") return await counted(() => sendAccessLog(url.searchParams, response));
     await counted(() => sendLogs(context, route.taskId ?? "", url.searchParams, response));
   } catch (error) {
@@ -140,6 +144,8 @@ function routeOf(method: string, path: string): Route {
   if (path === "/v1/ingress/log" && method === "GET") return { kind: "access-log", scope: "agent:logs" };
   if (path === "/v1/host/command" && method === "POST") return { kind: "host", scope: "agent:host" };
   if (path === "/v1/host/stream" && method === "POST") return { kind: "host-stream", scope: "agent:host" };
+  if (/^\/v1\/images\/(offer|load|keep)$/.test(path) && method === "POST")
+    return { kind: "images", scope: "agent:host" };
   throw new DavitError("not_found", `${method} ${path}: the agent has no such thing`);
 }
 

@@ -3,6 +3,7 @@
 
 import { parsePort, type PortPlace, portOwner } from "../../../src/core/facts/ports.ts";
 import { asId } from "../../../src/core/model/ids.ts";
+import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { ConfigMount, Mount } from "../../../src/core/model/mounts.ts";
 import { secretUses } from "../../../src/core/model/secret.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
@@ -124,7 +125,7 @@ function prepareImage(input: PlanInput, work: TaskWork, run: TaskRun): Preparati
       if (isOfAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
       return working({ kind: "inspectImage", pool: "look", subject, image });
     case "missing":
-      if (pullPolicy === "never")
+      if (pullPolicy === "never" && !isClusterImage(image))
         return { kind: "refused", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
       return working({ kind: "pull", pool: "pull", subject, image });
     case "present":

@@ -3,6 +3,7 @@
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
+import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { LoginsWork } from "../../../src/core/model/work.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
@@ -30,6 +31,8 @@ export type ExecuteContext = {
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   readonly wiring: Wiring;
+  /** Resolves when the engine has an image that the cluster stores. Absent: the engine pulls it like any other. */
+  readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /** Contents of a config, from the coordinator. Rejects with DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
   readonly connections: ConnectionCounter | undefined;
@@ -116,10 +119,11 @@ async function runOnBridge(
 }
 
 async function runOnImage(context: ExecuteContext, operation: Of<"inspectImage" | "pull">): Promise<Outcome> {
-  const { engine, clock, logins, onProgress } = context;
+  const { engine, clock, logins, onProgress, fetchImage } = context;
   if (operation.kind === "inspectImage") return { ok: true, image: await imageFact(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
-  await engine.pullImage(operation.image, login, (text) => onProgress(operation, text));
+  if (fetchImage !== undefined && isClusterImage(operation.image)) await fetchImage(operation.image);
+  else await engine.pullImage(operation.image, login, (text) => onProgress(operation, text));
   return { ok: true, image: await imageFact(context, operation.image, clock.nowMs()) };
 }
 

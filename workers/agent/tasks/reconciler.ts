@@ -28,7 +28,7 @@ import {
   type TaskRun,
 } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
-import { execute } from "./execute.ts";
+import { execute, type ExecuteContext } from "./execute.ts";
 import type { Prober } from "./prober.ts";
 import { Recorder } from "./recorder.ts";
 
@@ -60,6 +60,7 @@ export type ReconcilerContext = {
   /** What is left of a task's own lease of this length, in milliseconds. */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly wiring: Wiring;
+  readonly fetchImage?: ExecuteContext["fetchImage"];
   /** The engine stopped answering: no operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
   readonly onStatuses: (changed: readonly TaskStatus[], gone: readonly TaskId[]) => void;
@@ -188,6 +189,7 @@ export class Reconciler {
         secrets: this.#context.secrets,
         connections: this.#context.connections,
         wiring: this.#context.wiring,
+        fetchImage: this.#context.fetchImage,
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),

@@ -1,0 +1,93 @@
+// davit image: images that the cluster stores itself, so that it needs no registry.
+
+import { buildCommand } from "@stricli/core";
+import type { ImageView } from "../../contract/images.ts";
+import { shortReference } from "../../core/model/image.ts";
+import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "../context.ts";
+import { imageNames, manyRefs, oneRef } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { ago, bytes } from "../render/units.ts";
+import type { PushOptions } from "./push.ts";
+
+const STACK_FLAG = {
+  kind: "parsed",
+  parse: String,
+  optional: true,
+  placeholder: "STACK",
+  brief: "only for this stack; default: for all",
+} as const;
+
+const push = buildCommand<PushOptions & { readonly json: boolean }, [string], CliContext>({
+  docs: {
+    brief: "send a local image or an archive to the cluster",
+    fullDescription:
+      "Sends an image of this machine's Docker, or an archive of docker save, to the cluster. Only missing layers are sent, and an interrupted push continues. From the next deployment on, the image's name in a Compose file means this image.",
+  },
+  parameters: {
+    positional: oneRef("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
+    flags: {
+      name: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        placeholder: "NAME",
+        brief: "its name in the cluster; default: its own",
+      },
+      stack: STACK_FLAG,
+      json: JSON_FLAG,
+    },
+  },
+  async func({ json, name, stack }, source) {
+    const { describePushed, pushImages } = await import("./push.ts");
+    const options = { ...(name === undefined ? {} : { name }), ...(stack === undefined ? {} : { stack }) };
+    const pushed = await pushImages(this, source, options);
+    if (json) sayJson(this, pushed);
+    else for (const image of pushed) say(this, describePushed(image));
+  },
+});
+
+const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the images that the cluster stores" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const client = await this.client();
+    const images = await client("GET /v1/images");
+    if (json) return sayJson(this, images);
+    if (images.length === 0)
+      return say(this, "the cluster stores no images yet; send one with davit image push or davit deploy --build");
+    const rows = images.map((image) => [
+      shortReference(image.reference),
+      image.stack ?? "",
+      image.platform,
+      bytes(image.sizeBytes),
+      `${ago(image.pushedAt, this.nowMs())} ago`,
+      image.services.join(", "),
+      stateOf(image),
+    ]);
+    say(this, renderTable(["IMAGE", "STACK", "PLATFORM", "SIZE", "PUSHED", "SERVICES", "STATE"], rows));
+  },
+});
+
+function stateOf({ isCurrent, isComplete }: ImageView): string {
+  return `${isCurrent ? "current" : "earlier"}${isComplete ? "" : ", not on the coordinator: push it again"}`;
+}
+
+const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
+  docs: {
+    brief: "remove images from the cluster",
+    fullDescription:
+      "Removes images from the coordinator and all nodes. One that a kept version of a service needs only loses its name, and goes with that version. Unused images are also removed automatically.",
+  },
+  parameters: { positional: manyRefs("IMAGE", "names of images", imageNames), flags: { stack: STACK_FLAG } },
+  async func(flags, ...names) {
+    const client = await this.client();
+    for (const name of names) {
+      const staying = await client("DELETE /v1/images/{name}", { name, ...flags });
+      say(this, `${name} removed`);
+      for (const { reference, services } of staying)
+        say(this, `  ${shortReference(reference)} stays while versions of ${services.join(", ")} need it`);
+    }
+  },
+});
+
+export const IMAGE_COMMANDS: Commands = { push, ls, rm };

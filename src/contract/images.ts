@@ -1,0 +1,70 @@
+// Images that the cluster stores, over HTTP. A push has three steps: ask which blobs are missing, send those, and name the image.
+
+import { z } from "@hono/zod-openapi";
+import { optional, text, time, whole } from "./answer-fields.ts";
+import { endpoint, number } from "./endpoint.ts";
+import type { Of } from "./of.ts";
+
+const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
+const stack = optional(z.string().min(1).max(255));
+
+const imageSchema = z
+  .object({
+    name: text,
+    /** The name means this image only in this stack. */
+    stack: optional(text),
+    /** What services have in their specifications, and what engines call it. */
+    reference: text,
+    /** Of its manifest. */
+    digest: text,
+    platform: text,
+    /** Uncompressed, with layers that other images have too. */
+    sizeBytes: whole,
+    /** False once the name means another image, or none. */
+    isCurrent: z.boolean(),
+    /** False if the coordinator lacks layers, as after a restore. Nodes then get the image from each other. */
+    isComplete: z.boolean(),
+    pushedAt: time,
+    /** Names of the services that have it in a kept version. */
+    services: z.array(text),
+  })
+  .openapi("Image");
+export type ImageView = Of<typeof imageSchema>;
+
+export const listImages = endpoint("GET /v1/images", {
+  summary: "Lists the images that the cluster stores, by name, the newest first",
+  access: "read",
+  answer: z.array(imageSchema),
+});
+
+export const findMissingBlobs = endpoint("POST /v1/image-uploads", {
+  summary: "Tells which layers and configurations a push must send, and from which byte on",
+  access: "deploy",
+  body: z.strictObject({ digests: z.array(digest).max(1_000), stack }).openapi("ImageUploadRequest"),
+  answer: z.array(z.object({ digest: text, offset: whole }).openapi("MissingBlob")),
+});
+
+export const putBlob = endpoint("PUT /v1/image-uploads/{digest}", {
+  summary: "Takes a layer or configuration, or the next part of it, plain or with `Content-Encoding: gzip`",
+  access: "deploy",
+  params: z.object({ digest }),
+  query: z.strictObject({
+    size: number("bytes of the whole, uncompressed").unwrap(),
+    offset: number("bytes that were sent before, uncompressed"),
+  }),
+  takes: "tar",
+});
+
+export const addImage = endpoint("POST /v1/images", {
+  summary: "Names an image whose configuration and layers have been sent",
+  access: "deploy",
+  body: z.strictObject({ name: z.string().max(1_024), config: digest, stack }).openapi("ImageRequest"),
+  answer: imageSchema,
+});
+
+export const removeImage = endpoint("DELETE /v1/images/{name}", {
+  summary: "Removes a name and its images. Answers with those that stay because services need them",
+  access: "deploy",
+  query: z.strictObject({ stack }),
+  answer: z.array(imageSchema),
+});

@@ -1,0 +1,61 @@
+// The configuration of an image, as far as davit needs it: its platform and its layers. It comes from users' files, so nothing in it is taken on trust.
+
+import { DavitError } from "../core/model/errors.ts";
+import { blobsOf, DIGEST, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
+import { type Bytes, textOf } from "./streams.ts";
+
+/** Registries take manifests up to this size. */
+const MAX_JSON_BYTES = 4 * 1024 * 1024;
+
+/** Blobs by digest: an unpacked archive, or the coordinator's store. */
+export type BlobSource = {
+  /** Undefined if it is not there. */
+  sizeOf(digest: string): Promise<number | undefined>;
+  read(blob: ImageBlob): Bytes;
+};
+
+/** The image that has this configuration. Throws `invalid_input` if it is none, or if a part is missing. */
+export async function readContent(source: BlobSource, digest: string): Promise<ImageContent> {
+  const config = await blobIn(source, digest);
+  const json = await readJson(source, digest);
+  const digests = field(json, "rootfs", "diff_ids");
+  const platform = [field(json, "os"), field(json, "architecture")];
+  if (!Array.isArray(digests) || !platform.every((part) => typeof part === "string" && /^\w{1,32}$/.test(part)))
+    throw new DavitError("invalid_input", "the image's configuration does not name its platform and layers");
+  if (digests.length > MAX_LAYERS) throw new DavitError("too_large", `the image has more than ${MAX_LAYERS} layers`);
+  const layers = await Promise.all(digests.map((layer) => blobIn(source, layer)));
+  return { config, layers, platform: platform.join("/") };
+}
+
+export async function hasAll(source: BlobSource, image: ImageContent): Promise<boolean> {
+  const sizes = await Promise.all(blobsOf(image).map(({ digest }) => source.sizeOf(digest)));
+  return !sizes.includes(undefined);
+}
+
+export async function readJson(source: BlobSource, digest: unknown): Promise<unknown> {
+  const blob = await blobIn(source, digest);
+  if (blob.sizeBytes > MAX_JSON_BYTES)
+    throw new DavitError("too_large", "a manifest or configuration of the image is larger than 4 MiB");
+  const text = await textOf(source.read(blob));
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new DavitError("invalid_input", "a manifest or configuration of the image is not JSON");
+  }
+}
+
+/** What stands at a path in JSON of unknown form. */
+export function field(json: unknown, ...path: readonly string[]): unknown {
+  let value = json;
+  for (const key of path) value = typeof value === "object" && value !== null ? Reflect.get(value, key) : undefined;
+  return value;
+}
+
+async function blobIn(source: BlobSource, digest: unknown): Promise<ImageBlob> {
+  if (typeof digest !== "string" || !DIGEST.test(digest))
+    throw new DavitError("invalid_input", "a part of the image is missing, or has no SHA-256 digest");
+  const sizeBytes = await source.sizeOf(digest);
+  if (sizeBytes === undefined)
+    throw new DavitError("invalid_input", `a part of the image is missing or damaged: ${digest}`);
+  return { digest, sizeBytes };
+}

@@ -1,0 +1,68 @@
+// Writes an image for `docker load`, in the form that both image stores read: manifest.json for the classic one, an OCI layout for containerd's.
+// Neither opens the file of a layer that it has, so those can be left out.
+
+import { createHash } from "node:crypto";
+import { pack, type Pack } from "tar-stream";
+import { blobsOf, hexOf, type ImageContent, MANIFEST_TYPE, manifestOf } from "../core/model/image.ts";
+import type { BlobSource } from "./config.ts";
+import type { Bytes } from "./streams.ts";
+
+export function manifestDigest(image: ImageContent): string {
+  return `sha256:${createHash("sha256").update(manifestOf(image)).digest("hex")}`;
+}
+
+/** `knownLayers`: how many of the lowest layers the engine has. */
+export async function* writeArchive(
+  reference: string,
+  image: ImageContent,
+  source: BlobSource,
+  knownLayers: number,
+): AsyncGenerator<Uint8Array> {
+  const archive = pack();
+  const fill = async (): Promise<void> => {
+    for (const blob of blobsOf({ config: image.config, layers: image.layers.slice(knownLayers) }))
+      await addFile(archive, pathOf(blob.digest), blob.sizeBytes, source.read(blob));
+    // last, so that an archive which is cut off is no image
+    for (const [name, text] of Object.entries(listsOf(reference, image))) {
+      const bytes = Buffer.from(text);
+      await addFile(archive, name, bytes.length, [bytes]);
+    }
+    archive.finalize();
+  };
+  fill().catch((error: Error) => archive.destroy(error));
+  yield* archive as Bytes;
+}
+
+async function addFile(archive: Pack, name: string, size: number, bytes: Bytes | readonly Uint8Array[]): Promise<void> {
+  let wake = (): void => undefined;
+  const ended = Promise.withResolvers<void>();
+  // the archive's reader gets the error
+  const entry = archive.entry({ name, size, mtime: new Date(0) }).on("error", () => undefined);
+  entry.on("drain", () => wake()).on("close", () => (wake(), ended.resolve()));
+  for await (const piece of bytes) {
+    if (entry.destroyed) break;
+    if (!entry.write(piece)) await new Promise<void>((resolve) => (wake = resolve));
+  }
+  entry.end(undefined);
+  await ended.promise;
+}
+
+function listsOf(reference: string, image: ImageContent): Readonly<Record<string, string>> {
+  const manifest = manifestOf(image);
+  const digest = manifestDigest(image);
+  const annotations = { "io.containerd.image.name": reference };
+  const Layers = image.layers.map((layer) => pathOf(layer.digest));
+  return {
+    [pathOf(digest)]: manifest,
+    "oci-layout": JSON.stringify({ imageLayoutVersion: "1.0.0" }),
+    "index.json": JSON.stringify({
+      schemaVersion: 2,
+      manifests: [{ mediaType: MANIFEST_TYPE, digest, size: manifest.length, annotations }],
+    }),
+    "manifest.json": JSON.stringify([{ Config: pathOf(image.config.digest), RepoTags: [reference], Layers }]),
+  };
+}
+
+function pathOf(digest: string): string {
+  return `blobs/sha256/${hexOf(digest)}`;
+}

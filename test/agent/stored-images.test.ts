@@ -1,0 +1,160 @@
+// How a node gets the cluster's stored images: from the coordinator, from its peers, or not at all.
+
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { createVerifier } from "../../src/auth/verifier.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { referenceOf } from "../../src/core/model/image.ts";
+import { readArchive } from "../../src/images/read-archive.ts";
+import { manifestDigest } from "../../src/images/write-archive.ts";
+import type { EngineImage } from "../../src/ports/container-engine.ts";
+import { ASK_PEERS_AFTER_MS, GIVE_UP_AFTER_MS, NodeImages } from "../../workers/agent/images/node-images.ts";
+import { PeerImages } from "../../workers/agent/images/peer-images.ts";
+import { ensureAgentKey, loadAgentSigner } from "../../workers/agent/session/agent-key.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { silentLog as log } from "../fakes/silent-log.ts";
+import { classicFiles, digestOf, layerOf, pieces, tarOf, whole } from "../images/archives.ts";
+
+/** An engine that keeps the archives it was given. */
+class Engine {
+  readonly images = new Map<string, EngineImage & { bytes: Uint8Array }>();
+  inspectImage = async (name: string) => this.images.get(name);
+  listImages = async () => [...this.images.values()];
+  removeImage = async (name: string) => void this.images.delete(name);
+  saveImage = (name: string) => pieces(this.images.get(name)?.bytes ?? new Uint8Array());
+  async loadImage(given: AsyncIterable<Uint8Array>) {
+    const bytes = await whole(given);
+    await using archive = await readArchive(pieces(bytes), tmpdir());
+    for (const { names: tags, layers } of archive.images)
+      for (const id of tags)
+        this.images.set(id, {
+          id,
+          tags,
+          bytes,
+          layers: layers.map(({ digest }) => digest),
+          createdAtMs: 0,
+          sizeBytes: 0,
+          hasHealthCheck: false,
+        });
+  }
+}
+
+async function imageOf(seeds: string[], name?: string) {
+  const layers = seeds.map((seed) => layerOf(seed, 100));
+  await using plain = await readArchive(pieces(await tarOf(classicFiles("app:1", layers))), tmpdir());
+  const reference = name ?? referenceOf("app:1", plain.images.map(manifestDigest).join());
+  const bytes = await tarOf(classicFiles(reference, layers));
+  return { reference, layers: layers.map(digestOf), archive: () => pieces(bytes) };
+}
+
+function lonelyNode(assigned: string[] = []) {
+  const [engine, clock, asked] = [new Engine(), new FakeClock(), [] as string[]];
+  const fromPeers = (reference: string) => (asked.push(reference), Promise.reject(new Error("there are none")));
+  const images = new NodeImages({
+    engine,
+    clock,
+    log,
+    fromPeers,
+    isInContact: () => true,
+    assigned: () => assigned,
+    onLoaded: () => undefined,
+  });
+  return { engine, clock, asked, images };
+}
+
+test("a node asks for the layers above those that it has, and for all after a failure", async () => {
+  const { images, engine, asked } = lonelyNode();
+  await engine.loadImage((await imageOf(["base", "old", "top"])).archive());
+  const image = await imageOf(["base", "new", "top"]);
+  const fetched = images.fetch(image.reference);
+  expect(await images.offer(image)).toEqual({ hasImage: false, knownLayers: 1 });
+  await expect(images.load(image.reference, pieces(Buffer.from("cut")))).rejects.toThrow("tar archive");
+  expect(await images.offer(image)).toEqual({ hasImage: false, knownLayers: 0 });
+  await images.load(image.reference, image.archive());
+  await fetched;
+  expect(asked).toEqual([]);
+});
+
+test("a task whose image nobody sends fails after a time, and at once if the coordinator does not have it", async () => {
+  const { images, clock, asked } = lonelyNode();
+  const { reference } = await imageOf(["base"]);
+  const unsent = images.fetch(reference).catch(String);
+  await clock.advance(ASK_PEERS_AFTER_MS - 1);
+  expect(asked).toEqual([]);
+  await clock.advance(GIVE_UP_AFTER_MS);
+  expect(await unsent).toMatch(/has not sent it.*Other nodes: there are none/);
+  const lost = images.fetch(reference).catch(String);
+  await images.offer({ reference });
+  expect(await lost).toContain("send it again with davit deploy --build");
+});
+
+test("a node removes only stored images that neither the coordinator nor its own tasks need", async () => {
+  const [kept, assigned, unused, foreign] = await Promise.all([
+    imageOf(["a"]),
+    imageOf(["b"]),
+    imageOf(["c"]),
+    imageOf(["d"], "nginx:1"),
+  ]);
+  const { images, engine } = lonelyNode([assigned.reference]);
+  for (const image of [kept, assigned, unused, foreign]) await engine.loadImage(image.archive());
+  expect(await images.keep({ references: [kept.reference] })).toEqual({ isDone: false });
+  expect([...engine.images.keys()]).toEqual([kept.reference, assigned.reference, "nginx:1"]);
+});
+
+/** Three nodes on addresses of the loopback. */
+async function mesh() {
+  const folder = mkdtempSync(join(tmpdir(), "davit-peers-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const probe = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response() });
+  onTestFinished(() => probe.stop(true));
+  const nodes = await Promise.all(
+    ["n1", "n2", "n3"].map(async (name, at) => ({
+      name,
+      nodeId: asId<"node">(name),
+      meshAddress: `127.0.0.${at + 2}`,
+      agentKey: await ensureAgentKey(join(folder, name)),
+    })),
+  );
+  return async (nodeId: string, key = nodeId) => {
+    const engine = new Engine();
+    const peers = new PeerImages({
+      nodeId,
+      engine,
+      folder,
+      log,
+      port: probe.port ?? 0,
+      nodes: () => nodes,
+      signer: await loadAgentSigner(join(folder, key)),
+      verifierOf: (jwk) => createVerifier(() => [jwk]),
+      newNonce: () => crypto.randomUUID(),
+      clock: new FakeClock(),
+    });
+    peers.listen();
+    onTestFinished(() => peers.close());
+    return { engine, fetch: (reference: string) => peers.fetch(reference, (archive) => engine.loadImage(archive)) };
+  };
+}
+
+test("a peer that has other content under an image's name is passed over", async () => {
+  const start = await mesh();
+  const [n1, n2, n3] = await Promise.all([start("n1"), start("n2"), start("n3")]);
+  const { reference, layers, archive } = await imageOf(["good"]);
+  await n2.engine.loadImage((await imageOf(["bad"], reference)).archive());
+  await expect(n1.fetch(reference)).rejects.toThrow(
+    "n2: it has another image under this name; n3: it does not have the image",
+  );
+  await n3.engine.loadImage(archive());
+  await n1.fetch(reference);
+  expect(n1.engine.images.get(reference)?.layers).toEqual(layers);
+});
+
+test("a node gives only the cluster's images, and only to a node that has its own key", async () => {
+  const start = await mesh();
+  const [n1, n2, impostor] = await Promise.all([start("n1"), start("n2"), start("n3", "n2")]);
+  const image = await imageOf(["a"]);
+  for (const { archive } of [image, await imageOf(["a"], "private:1")]) await n1.engine.loadImage(archive());
+  await expect(impostor.fetch(image.reference)).rejects.toThrow("n1: it answered 401");
+  await expect(n2.fetch("private:1")).rejects.toThrow("n1: it does not have the image");
+});

@@ -1,0 +1,139 @@
+// davit image and deploy --build against a served API: what is sent, what names mean, and when images go.
+
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { expect, onTestFinished, test } from "vitest";
+import type { Pushed } from "../../src/cli/image/upload.ts";
+import { collectImages, KEEP_CURRENT_MS, KEEP_REPLACED_MS } from "../../src/core/commands/images.ts";
+import { shortReference } from "../../src/core/model/image.ts";
+import { deploy, serve } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { classicFiles, digestOf, type Files, layerOf, ociFiles, pieces, tarOf } from "../images/archives.ts";
+import { Harness } from "./harness.ts";
+
+const BASE = layerOf("base", 1_000_000);
+const version = (seed: string) => classicFiles("app:1", [BASE, layerOf(seed)]);
+
+async function user() {
+  const serving = await serve();
+  const { client, backend } = serving;
+  backend.model.node("n1");
+  const { nodeStatus } = backend.model.state;
+  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, platform: { os: "linux", arch: "amd64" } });
+  const cwd = mkdtempSync(join(tmpdir(), "davit-images-"));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const run = async (argv: string[], as = client) => {
+    const cli = new Harness({ client: as, cwd, env: { PATH: cwd } });
+    return { code: await cli.run(...argv), stdout: cli.stdout, stderr: cli.stderr };
+  };
+  const write = async (files: Files) => writeFileSync(join(cwd, "app.tar"), await tarOf(files));
+  const push = async (files: Files, ...flags: string[]) => {
+    await write(files);
+    const { code, stdout, stderr } = await run(["image", "push", "app.tar", "--json", ...flags]);
+    expect(code, stderr).toBe(0);
+    return (JSON.parse(stdout) as Pushed[])[0] ?? expect.fail("nothing was pushed");
+  };
+  const imageIn = async (stack: string) => (await client("GET /v1/services", { stack }))[0]?.image;
+  const deployed = async (stack: string, image: string) => {
+    await deploy(client, stackOf(stack, [serviceOf(stack, "web", { image })]));
+    return await imageIn(stack);
+  };
+  return { ...serving, cwd, run, write, push, imageIn, deployed };
+}
+
+test("a push sends only the layer that changed, and nothing for an image that is there", async () => {
+  const { push } = await user();
+  expect((await push(version("a"))).sentBytes).toBeGreaterThan(1_100_000);
+  expect((await push(version("b"))).sentBytes).toBeLessThan(105_000);
+  expect((await push(ociFiles("docker.io/library/app:1", [BASE, layerOf("b")]))).sentBytes).toBe(0);
+});
+
+test("a push continues in the middle of a layer", async () => {
+  const { push, client } = await user();
+  const cut = gzipSync(BASE).subarray(0, 900_000);
+  const blob = { digest: digestOf(BASE), sizeBytes: BASE.length, offset: 0 };
+  await expect(client.uploadBlob(blob, pieces(cut))).rejects.toThrow("cut off");
+  expect((await push(version("a"))).sentBytes).toBeLessThan(1_050_000);
+});
+
+test("a name means the newest push from the next deployment on, and a rollback returns to the same image", async () => {
+  const { push, deployed, imageIn, client } = await user();
+  const first = await push(version("a"));
+  expect(await deployed("shop", "app:1")).toBe(first.reference);
+  const second = await push(version("b"));
+  expect(await imageIn("shop")).toBe(first.reference);
+  await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "docker.io/library/app:1" } });
+  expect(await imageIn("shop")).toBe(second.reference);
+  await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
+  expect(await imageIn("shop")).toBe(first.reference);
+  expect(await deployed("blog", shortReference(first.reference))).toBe(first.reference);
+  expect(await deployed("blog", "app:2")).toBe("app:2");
+  await expect(deployed("blog", "davit.invalid/blog_web")).rejects.toThrow("is not in the cluster");
+});
+
+test("a token for one stack pushes and removes only images of that stack, which others do not see", async () => {
+  const { push, write, run, deployed, clientOf } = await user();
+  const shared = await push(version("a"));
+  const bound = await clientOf("deployer", "shop");
+  await write(version("b"));
+  expect((await run(["image", "push", "app.tar"], bound)).stderr).toContain("permission denied");
+  expect((await run(["image", "rm", "app:1"], bound)).stderr).toContain("permission denied");
+  expect((await run(["image", "push", "app.tar", "--stack", "shop"], bound)).code).toBe(0);
+  expect(await deployed("blog", "app:1")).toBe(shared.reference);
+  expect(await deployed("shop", "app:1")).toMatch(new RegExp(`^(?!${shared.reference})davit`));
+});
+
+test("an image that a version needs only loses its name, and unused ones go after their time", async () => {
+  const { push, run, deployed, backend, client } = await user();
+  const used = await push(version("a"), "--name", "team/app");
+  await deployed("shop", "team/app");
+  expect((await run(["image", "rm", "team/app"])).stdout).toContain("stays while versions of shop_web need it");
+  expect(await deployed("shop", "team/app")).toBe("team/app");
+  await push(version("b"));
+  const current = await push(version("c"));
+  const leftAt = async (nowMs: number) => {
+    await backend.mutate((state) => collectImages(state, nowMs));
+    return (await client("GET /v1/images")).map(({ digest }) => digest);
+  };
+  expect(await leftAt(0)).toHaveLength(3);
+  expect(await leftAt(KEEP_REPLACED_MS)).toEqual([current.digest, used.digest]);
+  expect(await leftAt(KEEP_CURRENT_MS)).toEqual([used.digest]);
+  expect((await run(["image", "ls"])).stdout).toMatch(/team\/app:latest@\w{12} .*shop_web +earlier/);
+});
+
+test("of several platforms the nodes' own is sent, and another one gets a warning", async () => {
+  const { push, run, write } = await user();
+  expect((await push(ociFiles("app:1", [BASE], ["s390x", "amd64", "arm64"]))).platform).toBe("linux/amd64");
+  await write(classicFiles("app:1", [BASE], "arm64"));
+  expect((await run(["image", "push", "app.tar"])).stderr).toContain("is for linux/arm64, unlike n1");
+});
+
+test("a push of something wrong says what it is", async () => {
+  const { run, write } = await user();
+  await write(classicFiles(undefined, [BASE]));
+  const said = async (...argv: string[]) => (await run(["image", "push", ...argv])).stderr;
+  expect(await said("app.tar")).toContain("--name app:1.2");
+  expect(await said("app.tar", "--name", "App")).toContain("lower case");
+  expect(await said("other.tar")).toContain("there is no such file");
+  expect(await said(".")).toContain("it is a folder");
+  expect(await said("app")).toContain("docker command is not installed");
+});
+
+test("a service with build and no image needs --build once, which builds for the nodes' platform", async () => {
+  const { run, write, cwd, imageIn } = await user();
+  await write(version("a"));
+  writeFileSync(join(cwd, "compose.yaml"), "name: shop\nservices: {web: {build: .}}");
+  writeFileSync(join(cwd, "docker"), '#!/bin/sh\necho "$@" >> calls\n[ $1 != save ] || /bin/cat app.tar', {
+    mode: 0o755,
+  });
+  expect((await run(["deploy"])).stderr).toContain("has not been built yet");
+  expect((await run(["deploy", "--build", "--dry-run"])).stdout).toContain("+ service shop_web");
+  expect((await run(["deploy", "--build", "--detach"])).code).toBe(0);
+  expect(await imageIn("shop")).toMatch(/^davit.invalid\/shop_web:latest-/);
+  expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
+  expect(readFileSync(join(cwd, "calls"), "utf8")).toBe(
+    `build --tag shop_web:latest --platform linux/amd64 ${cwd}\nsave -- shop_web:latest\n`,
+  );
+});

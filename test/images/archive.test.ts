@@ -1,0 +1,97 @@
+// Archives of images: all forms give the same image, and damaged ones are refused with their cause.
+
+import { tmpdir } from "node:os";
+import { gzipSync, zstdCompressSync } from "node:zlib";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { isImageName } from "../../src/core/model/image-name.ts";
+import { builtImageName, isDigestOf, normalName, referenceOf } from "../../src/core/model/image.ts";
+import { readArchive } from "../../src/images/read-archive.ts";
+import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
+import { classicFiles, digestOf, layerOf, ociFiles, pieces, tarOf, whole } from "./archives.ts";
+
+const LAYERS = [layerOf("base", 3_000), layerOf("app", 700)];
+
+async function digestsIn(bytes: Uint8Array, pieceBytes?: number) {
+  await using archive = await readArchive(pieces(bytes, pieceBytes), tmpdir());
+  return archive.images.map(manifestDigest);
+}
+
+test("an image has the same digest in every form of archive, in whatever pieces it arrives", async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(fc.integer({ min: 4, max: 2_000 }), { maxLength: 4 }),
+      fc.integer({ min: 3, max: 3_000 }),
+      async (sizes, size) => {
+        const layers = sizes.map((length) => layerOf("layer", length));
+        const classic = await tarOf(classicFiles("app:1", layers));
+        const expected = await digestsIn(classic);
+        expect(expected).toHaveLength(1);
+        const others = [
+          gzipSync(classic),
+          await tarOf(ociFiles("app:1", layers)),
+          await tarOf(ociFiles("app:1", layers, ["amd64"], zstdCompressSync)),
+        ];
+        for (const form of others) expect(await digestsIn(form, size)).toEqual(expected);
+      },
+    ),
+    { numRuns: 20 },
+  );
+});
+
+test("the digest of an image stays what it is, because stored references contain it", async () => {
+  expect(await digestsIn(await tarOf(classicFiles("app:1", LAYERS)))).toMatchInlineSnapshot(`
+    [
+      "sha256:a8826fd439997260b9eb49aee43b30938754e56727ddd44635cf62d74aa21c75",
+    ]
+  `);
+});
+
+test("an archive that is cut or has a changed byte is refused, or has the right layers", async () => {
+  const forms = [await tarOf(classicFiles("app:1", LAYERS)), await tarOf(ociFiles("app:1", LAYERS))];
+  await fc.assert(
+    fc.asyncProperty(fc.constantFrom(...forms), fc.nat(), fc.boolean(), async (form, place, isCut) => {
+      const at = place % form.length;
+      const damaged = isCut ? form.subarray(0, at) : form.map((byte, index) => (index === at ? byte ^ 1 : byte));
+      const read = async () => {
+        await using archive = await readArchive(pieces(damaged, 1_000), tmpdir());
+        const layers = await Promise.all((archive.images[0]?.layers ?? []).map((layer) => whole(archive.read(layer))));
+        return layers.map(digestOf).join();
+      };
+      const outcome = await read().catch((error: unknown) => (error instanceof DavitError ? error.code : error));
+      expect(["invalid_input", LAYERS.map(digestOf).join()]).toContain(outcome);
+    }),
+    { numRuns: 200 },
+  );
+});
+
+test("files that are no image are refused with what they lack", async () => {
+  await expect(digestsIn(new Uint8Array())).rejects.toThrow("contains no image");
+  await expect(digestsIn(await tarOf({ "etc/passwd": "root", empty: "" }))).rejects.toThrow("contains no image");
+  await expect(digestsIn(Buffer.from("FROM alpine\n".repeat(99)))).rejects.toThrow("not a complete tar archive");
+  await expect(digestsIn(await tarOf({ "manifest.json": " ".repeat(5_000_000) }))).rejects.toThrow("4 MiB");
+});
+
+test("a written archive reads as the same image, and leaves out the layers that the engine has", async () => {
+  const layers = [layerOf("base", 2_000_000), layerOf("app")];
+  await using source = await readArchive(pieces(await tarOf(classicFiles("app:1", layers))), tmpdir());
+  const image = source.images[0] ?? expect.fail("no image");
+  expect(await digestsIn(await whole(writeArchive("app:1", image, source, 0)))).toEqual([manifestDigest(image)]);
+  expect((await whole(writeArchive("app:1", image, source, 1))).length).toBeLessThan(110_000);
+});
+
+test("every service and image name gives a reference that engines accept", () => {
+  const services = fc.stringMatching(/^[a-z0-9][a-z0-9_.-]{0,62}$/).map(builtImageName);
+  const images = fc.constantFrom("App.example.org:5000/a/b", "[::1]:5000/a:B", `a:${"t".repeat(128)}`);
+  fc.assert(
+    fc.property(fc.oneof(services, images), (name) => {
+      const reference = referenceOf(normalName(name), digestOf(name));
+      expect([
+        isImageName(reference),
+        isDigestOf(reference, digestOf(name)),
+        isDigestOf(reference, digestOf("")),
+      ]).toEqual([true, true, false]);
+    }),
+  );
+});

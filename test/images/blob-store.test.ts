@@ -1,0 +1,74 @@
+// The coordinator's files of layers: uploads that break, collide or lie, damage on the disk, and what is deleted when.
+
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { BlobStore, KEEP_UPLOADS_MS } from "../../src/images/blob-store.ts";
+import { digestOf, layerOf, pieces, whole } from "./archives.ts";
+
+const LAYER = layerOf("layer");
+const digest = digestOf(LAYER);
+const BLOB = { digest, sizeBytes: LAYER.length };
+
+function newStore() {
+  const folder = mkdtempSync(join(tmpdir(), "davit-blobs-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  return { folder, store: new BlobStore(folder) };
+}
+
+test("an upload that broke off continues after a restart, at its place only", async () => {
+  const { folder, store } = newStore();
+  async function* broken() {
+    yield LAYER.subarray(0, 400);
+    throw new Error("cut");
+  }
+  await expect(store.receive(BLOB, 0, broken())).rejects.toThrow("cut");
+  const restarted = new BlobStore(folder);
+  expect(await restarted.missing([digest], 0)).toEqual([{ digest, offset: 400 }]);
+  await expect(restarted.receive(BLOB, 0, pieces(LAYER))).rejects.toThrow("continues at byte 400");
+  await restarted.receive(BLOB, 400, pieces(LAYER.subarray(400)));
+  expect(digestOf(await whole(restarted.read(BLOB)))).toBe(digest);
+});
+
+test("other bytes than the digest says, or more, are not stored", async () => {
+  const { folder, store } = newStore();
+  for (const wrong of [layerOf("other"), Buffer.concat([LAYER, LAYER])])
+    await expect(store.receive(BLOB, 0, pieces(wrong, LAYER.length))).rejects.toThrow("size and digest");
+  expect(readdirSync(folder)).toEqual([]);
+});
+
+test("of two uploads of one layer at a time, the second is refused", async () => {
+  const { store } = newStore();
+  const first = store.receive(BLOB, 0, pieces(LAYER));
+  await expect(store.receive(BLOB, 0, pieces(LAYER))).rejects.toThrow("under way");
+  await first;
+  expect(await store.missing([digest], 0)).toEqual([]);
+});
+
+test("a layer that would fill the disk is refused before it is read", async () => {
+  await expect(newStore().store.receive({ digest, sizeBytes: 2 ** 52 }, 0, pieces(LAYER))).rejects.toThrow(
+    "more free space",
+  );
+});
+
+test("a layer that the disk damaged counts as missing once it was read", async () => {
+  const { folder, store } = newStore();
+  await store.receive(BLOB, 0, pieces(LAYER));
+  writeFileSync(join(folder, digest.slice(7)), "short");
+  await expect(whole(store.read(BLOB))).rejects.toThrow("was damaged");
+  expect(await store.missing([digest], 0)).toEqual([{ digest, offset: 0 }]);
+});
+
+test("a layer stays while an image has it, and for a day after a push counted on it", async () => {
+  const { store } = newStore();
+  const nowMs = 1_800_000_000_000;
+  await store.receive(BLOB, 0, pieces(LAYER));
+  await store.release([BLOB]);
+  await store.sweep(() => true, nowMs);
+  expect(await store.missing([digest], nowMs)).toEqual([]);
+  await store.sweep(() => false, nowMs + KEEP_UPLOADS_MS);
+  expect(await store.sizeOf(digest)).toBe(LAYER.length);
+  await store.sweep(() => false, nowMs + KEEP_UPLOADS_MS + 1);
+  expect(await store.sizeOf(digest)).toBeUndefined();
+});

@@ -1,0 +1,57 @@
+// Images into the engine and out of it as archives, like `docker load` and `docker save`.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import { EngineError } from "../../../src/ports/container-engine.ts";
+import { bodyOf, type EngineHttp } from "./http-client.ts";
+import { readJsonLines } from "./streams.ts";
+
+/** From the archive's last byte until the engine has unpacked it: tens of GiB on a slow disk. */
+const UNPACK_MS = 1_800_000;
+
+type LoadLine = {
+  readonly stream?: string;
+  readonly error?: string;
+  readonly errorDetail?: { readonly message?: string };
+};
+
+export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Array>): Promise<void> {
+  const what = "load the image";
+  const givenUp = new AbortController();
+  const giveUp = (why: string): void => givenUp.abort(new EngineError("failed", `${what}: ${why}`));
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  async function* watched(): AsyncGenerator<Uint8Array> {
+    try {
+      yield* archive;
+      timer = setTimeout(() => giveUp(`the engine did not unpack it within ${UNPACK_MS / 60_000} min`), UNPACK_MS);
+    } catch (error) {
+      giveUp(`it did not arrive completely (${reasonOf(error)})`);
+    }
+  }
+  try {
+    const call = {
+      method: "POST",
+      query: { quiet: "1" },
+      headers: { "content-type": "application/x-tar" },
+      archive: watched(),
+      timeoutMs: 0,
+      signal: givenUp.signal,
+      what,
+    } as const;
+    for await (const line of readJsonLines(bodyOf(await http.open("/images/load", call), call))) {
+      const { stream, error, errorDetail } = line as LoadLine;
+      // containerd's store tells of a failed unpacking in an ordinary line
+      const said =
+        errorDetail?.message ?? error ?? (stream?.startsWith("Error unpacking") === true ? stream : undefined);
+      if (said !== undefined) throw new EngineError("failed", `${what}: ${said.trim()}`);
+    }
+  } catch (error) {
+    throw givenUp.signal.aborted ? (givenUp.signal.reason as Error) : error;
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+export async function* saveImage(http: EngineHttp, reference: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const call = { timeoutMs: 0, signal, what: `save image ${reference}` };
+  yield* bodyOf(await http.open(`/images/${reference}/get`, call), call);
+}

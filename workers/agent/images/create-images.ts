@@ -1,0 +1,52 @@
+// Puts together what a node does with stored images. It listens for peers only once it has such an image: other clusters get no open port for it.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { MeshNode } from "../../../src/core/model/routes.ts";
+import { PEER_IMAGE_PORT } from "../../../src/core/protocol/image-calls.ts";
+import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
+import { Loop } from "../../../src/ports/loop.ts";
+import type { AgentCore } from "../agent-core.ts";
+import { NodeImages } from "./node-images.ts";
+import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
+
+/** After a boot, the engine and the mesh come later than the agent. */
+const RETRY_MS = 3_000;
+
+type Input = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {
+  readonly engine: ContainerEngine & ImageArchives;
+};
+
+export function createImages(core: AgentCore, input: Input): NodeImages {
+  const { clock, log, nodeId } = core;
+  const nodes = (): readonly MeshNode[] =>
+    Object.values(core.routes.sections).flatMap(({ content }) => (content.kind === "mesh" ? content.nodes : []));
+  const peers = new PeerImages({
+    ...input,
+    clock,
+    log,
+    nodeId,
+    nodes,
+    port: PEER_IMAGE_PORT,
+    newNonce: () => core.newNonce(),
+  });
+  const listening = new Loop({
+    clock,
+    run: async () => {
+      if ((await images.list()).length > 0) peers.listen();
+      return undefined;
+    },
+    onError: (error) => log.debug("cannot offer images to other nodes yet", { reason: reasonOf(error) }),
+    retryMs: RETRY_MS,
+  });
+  const images: NodeImages = new NodeImages({
+    engine: input.engine,
+    clock,
+    log,
+    isInContact: () => core.lease.isHeld,
+    assigned: () => [...core.held.tasks.values()].map((work) => work.container.image),
+    fromPeers: (reference, load) => peers.fetch(reference, load),
+    onLoaded: () => listening.wake(),
+  });
+  listening.wake();
+  return images;
+}

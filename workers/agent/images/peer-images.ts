@@ -1,0 +1,164 @@
+// Stored images between nodes, by HTTP on the mesh. Who asks proves with a token which node it is. Who answers is not trusted: the reference contains
+// the digest that the image must have, and the engine gets an archive of our own with nothing else in it.
+
+import { checkClaims } from "../../../src/auth/claims.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import { isImageName } from "../../../src/core/model/image-name.ts";
+import { isClusterImage, isDigestOf } from "../../../src/core/model/image.ts";
+import type { MeshNode } from "../../../src/core/model/routes.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { Signer, Verifier } from "../../../src/ports/signer.ts";
+
+const SCOPE = "peer:images";
+const CHALLENGE = "davit-challenge";
+const ANSWER_MS = 3_000;
+/** The classic image store copies all layers before it sends the first byte. */
+const SILENCE_MS = 300_000;
+/** An agent fetches three images at a time. */
+const MAX_CHALLENGES_OF_PEER = 8;
+/** The challenge binds a token to now; it names an end all the same. */
+const TOKEN_SECONDS = 60;
+
+type Peer = Pick<MeshNode, "nodeId" | "name" | "meshAddress" | "agentKey">;
+type Load = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
+
+export type PeerImagesInput = {
+  readonly nodeId: string;
+  readonly port: number;
+  /** All nodes of the mesh, this one too. */
+  readonly nodes: () => readonly Peer[];
+  readonly engine: Pick<ContainerEngine, "inspectImage"> & Pick<ImageArchives, "saveImage">;
+  readonly signer: Signer;
+  readonly verifierOf: (publicJwk: string) => Verifier;
+  readonly newNonce: () => string;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Where an image lies until it is checked. */
+  readonly folder: string;
+};
+
+export class PeerImages {
+  readonly #input: PeerImagesInput;
+  readonly #challenges = new Map<string, readonly string[]>();
+  #server: Bun.Server<undefined> | undefined;
+
+  constructor(input: PeerImagesInput) {
+    this.#input = input;
+  }
+
+  /** Listens, unless it does already. Throws while the node has no mesh address. */
+  listen(): void {
+    const { nodes, nodeId, port } = this.#input;
+    const hostname = nodes().find((node) => node.nodeId === nodeId)?.meshAddress;
+    if (hostname === undefined) throw new Error("this node is not part of the mesh yet");
+    this.#server ??= Bun.serve({
+      hostname,
+      port,
+      development: false,
+      fetch: (request, server) => this.#answer(request, server),
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.#server?.stop(true);
+  }
+
+  /** Gives `load` the image of the first peer that has it. Rejects with what each of them said. */
+  async fetch(reference: string, load: Load): Promise<void> {
+    const { nodes, nodeId, log } = this.#input;
+    const said: string[] = [];
+    for (const peer of nodes().filter((node) => node.nodeId !== nodeId)) {
+      try {
+        await this.#fetchFrom(peer, reference, load);
+        return log.info("image taken from another node", { image: reference, peer: peer.name });
+      } catch (error) {
+        said.push(`${peer.name}: ${reasonOf(error)}`);
+      }
+    }
+    throw new Error(said.join("; ") || "there are none");
+  }
+
+  async #fetchFrom(peer: Peer, reference: string, load: Load): Promise<void> {
+    const { clock, folder } = this.#input;
+    // few agents ever need these
+    const [{ readArchive }, { manifestDigest, writeArchive }, { unlessSilent }] = await Promise.all([
+      import("../../../src/images/read-archive.ts"),
+      import("../../../src/images/write-archive.ts"),
+      import("../../../src/images/streams.ts"),
+    ]);
+    const over = new AbortController();
+    try {
+      const body = await this.#ask(peer, reference, over);
+      await using archive = await readArchive(unlessSilent(body, clock, SILENCE_MS), folder);
+      const image = archive.images.find((found) => isDigestOf(reference, manifestDigest(found)));
+      if (image === undefined) throw new Error("it has another image under this name");
+      await load(writeArchive(reference, image, archive, 0));
+    } finally {
+      over.abort();
+    }
+  }
+
+  async #ask(peer: Peer, reference: string, over: AbortController): Promise<AsyncIterable<Uint8Array>> {
+    const { nodeId, port, signer, clock } = this.#input;
+    const url = `http://${peer.meshAddress}:${port}/v1/image?${new URLSearchParams({ reference, node: nodeId }).toString()}`;
+    const get = (headers: Record<string, string>, withinMs: number): Promise<Response> => {
+      const timer = clock.after(withinMs, () => over.abort());
+      return fetch(url, { headers, signal: over.signal, redirect: "error", keepalive: false })
+        .catch(() => Promise.reject(new Error("it has no images, or does not answer")))
+        .finally(() => timer.cancel());
+    };
+    const challenge = (await get({}, ANSWER_MS)).headers.get(CHALLENGE) ?? "";
+    const iat = Math.floor(clock.nowMs() / 1_000);
+    const token = await signer.sign({
+      iss: nodeId,
+      sub: nodeId,
+      aud: peer.nodeId,
+      scope: SCOPE,
+      iat,
+      exp: iat + TOKEN_SECONDS,
+      challenge,
+    });
+    const { status, body } = await get({ authorization: `Bearer ${token}` }, SILENCE_MS);
+    if (status === 200 && body !== null) return body;
+    throw new Error(status === 404 ? "it does not have the image" : `it answered ${status}`);
+  }
+
+  async #answer(request: Request, server: Bun.Server<undefined>): Promise<Response> {
+    const { nodes, engine, newNonce } = this.#input;
+    const query = new URL(request.url).searchParams;
+    const peer = nodes().find((node) => node.nodeId === query.get("node"));
+    if (peer === undefined) return new Response(null, { status: 403 });
+    if (!(await this.#isProved(peer, request.headers.get("authorization") ?? ""))) {
+      const nonce = newNonce();
+      this.#challenges.set(
+        peer.nodeId,
+        [...(this.#challenges.get(peer.nodeId) ?? []), nonce].slice(-MAX_CHALLENGES_OF_PEER),
+      );
+      return new Response(null, { status: 401, headers: { [CHALLENGE]: nonce } });
+    }
+    server.timeout(request, 0);
+    // other images of this host are not the cluster's
+    const reference = query.get("reference") ?? "";
+    if (!isClusterImage(reference) || !isImageName(reference) || (await engine.inspectImage(reference)) === undefined)
+      return new Response(null, { status: 404 });
+    return new Response(engine.saveImage(reference, request.signal));
+  }
+
+  /** Each challenge is good for one request. */
+  async #isProved({ nodeId, agentKey = "" }: Peer, authorization: string): Promise<boolean> {
+    try {
+      const claims = await this.#input.verifierOf(agentKey).verify(authorization.replace(/^Bearer /, ""));
+      checkClaims(claims, { audience: this.#input.nodeId, issuer: nodeId, scope: SCOPE });
+      const open = this.#challenges.get(nodeId) ?? [];
+      this.#challenges.set(
+        nodeId,
+        open.filter((nonce) => nonce !== claims.challenge),
+      );
+      return open.includes(claims.challenge ?? "");
+    } catch {
+      return false;
+    }
+  }
+}
