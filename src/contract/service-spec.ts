@@ -211,6 +211,8 @@ export const serviceSpecSchema = z
     template: templateSchema,
     /** Values of `template.health` that replace those of the image's own HEALTHCHECK, when that is used; absent: none. */
     imageCheck: optional(z.array(z.enum(HEALTH_TIMES)).max(MAX_ITEMS)),
+    /** TCP ports of `expose`, where nothing else tells when a task is ready. Not in the template: a change replaces no task. */
+    exposed: optional(z.array(count).max(MAX_ITEMS)),
     reach: optional(reachSchema),
     update: policySchema,
     rollback: policySchema,

@@ -27,7 +27,10 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
   const known: readonly ExportedPort[] = [
     ...ports.map(({ target, protocol }) => ({ port: target, protocol })),
     ...(options.exposed[spec.name] ?? []),
-    ...[...probe, ...routes.flatMap(({ port }) => port ?? [])].map((port) => ({ port, protocol: "tcp" as const })),
+    ...[...probe, ...(spec.exposed ?? []), ...routes.flatMap(({ port }) => port ?? [])].map((port) => ({
+      port,
+      protocol: "tcp" as const,
+    })),
   ];
   const inside = [...new Map(known.map((port) => [portKey(port), port])).values()].sort(
     (a, b) => a.port - b.port || (a.protocol < b.protocol ? -1 : 1),

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { awaitedPorts } from "../../src/core/work/awaited-ports.ts";
+import { awaitedPorts, withExposed } from "../../src/core/work/awaited-ports.ts";
 import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
 import type { AwaitedPorts, TaskWork } from "../../src/core/model/work.ts";
 import { type Listening, listeningIn } from "../../workers/agent/host/listening.ts";
@@ -50,6 +50,14 @@ describe("the ports that a task must listen on", () => {
   test("of a service that falls asleep include those that wake it, which nobody may ever listen on", () => {
     const scale = { min: 0, idleMs: 60_000, ports: [80, 9000] };
     expect(awaitedPorts(spec({ ports: [port(80)] }, { scale }))).toEqual({ called: [80], declared: [9000] });
+  });
+
+  test("are those of expose where no other is known, and the template stays as it is", () => {
+    const exposing = withExposed(spec({}), [9001, 9000, 9001]);
+    expect(awaitedPorts(exposing)).toEqual({ called: [], declared: [9000, 9001] });
+    expect(exposing.template).toEqual(spec({}).template);
+    for (const other of [spec({ ports: [port(80)] }), spec({ settleMs: 3_000 })])
+      expect(withExposed(other, [9000])).toEqual(other);
   });
 
   test.each([

@@ -201,6 +201,7 @@ const SERVICE: Complete<ServiceSpec> = {
   },
   dependsOn: [{ service: "full_prepare", condition: "service_healthy", required: false, restart: true }],
   links: [{ name: "first", service: "full_prepare" }],
+  exposed: [9100],
   imageCheck: ["retries"],
   reach: {
     names: ["full-app"],

@@ -79,6 +79,20 @@ test("a program that nobody can reach is ready after a minute and says why, and 
   await stack.remove();
 });
 
+test("a port of expose replaces no task, and new tasks wait for it", async () => {
+  const stack = new LabStack(cluster, "exposed");
+  const web = { image: stack.image("v1"), stop_grace_period: "0s" };
+  await stack.mustDeploy({ web });
+  const containers = await stack.containers("web");
+  await stack.mustDeploy({ web: { ...web, expose: ["9000"] } });
+  expect(await stack.containers("web")).toEqual(containers);
+  await cluster.coordinator.must(["service", "scale", "exposed_web=2", "--detach"]);
+  await waitUntil("the new task waits", 60_000, async () =>
+    (await stack.tasks("web")).some(({ reason }) => /^waits until it listens on .*9000/.test(reason)),
+  );
+  await stack.remove();
+});
+
 test("a container that has just become ready calls itself by its service's address, and no link of the bridge is left as it came", async () => {
   const stack = new LabStack(cluster, "self");
   await stack.mustDeploy({ web: { image: stack.image("v1"), ports: [`${PORT}:8080`] } });

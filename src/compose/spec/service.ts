@@ -18,6 +18,7 @@ import {
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
+import { withExposed } from "../../core/work/awaited-ports.ts";
 import type { KeyRow, Part } from "../keys/row.ts";
 import type { KnownKeys } from "../keys/verdict.ts";
 import type { ReadFile } from "../tree/disk.ts";
@@ -87,7 +88,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
   const ingress = readIngress(reader, get(extension, "ingress"), `${path}.x-davit.ingress`, known);
   const ports = calledPorts(known, template, ingress ?? []);
   const scale = readScale(reader, get(extension, "scale"), `${path}.x-davit.scale`, { mode, ports });
-  return {
+  const spec: ServiceSpec = {
     name: fullName,
     stack,
     labels: reader.textMap(get(deploy, "labels"), `${path}.deploy.labels`),
@@ -102,6 +103,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     ...(scale === undefined ? {} : { scale }),
     ...readOwn(context, "spec", extension, path),
   };
+  return withExposed(spec, known);
 }
 
 /** The short keys of x-davit that become a field of this part. */
