@@ -28,9 +28,11 @@ import { serviceHandlers } from "./services.ts";
 import { stackHandlers } from "./stacks.ts";
 import { systemHandlers } from "./system.ts";
 import { taskHandlers } from "./tasks.ts";
+import { usageHandlers } from "./usage.ts";
 import { ViewCache } from "./view-cache.ts";
 import { volumeBackupHandlers } from "./volume-backups.ts";
 import { volumeHandlers } from "./volumes.ts";
+import { watchHandlers } from "./watch.ts";
 
 const OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
 /** What anybody may read: nothing but that the coordinator answers. */
@@ -89,6 +91,8 @@ function handlersOf(parts: Parts): Handlers<Contract> {
     ...volumeBackupHandlers(parts),
     ...imageHandlers(parts),
     ...secretHandlers(parts),
+    ...usageHandlers(parts),
+    ...watchHandlers(parts),
   };
 }
 

@@ -13,6 +13,7 @@ import type { NodeIngressFigures } from "../core/model/ingress-figures.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { World } from "../core/model/world.ts";
+import type { Usage } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 
 export type Mutated<Result> = {
@@ -122,6 +123,8 @@ export interface Backend {
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
   /** The backups of a volume, oldest first, as a node reads them from their repository. */
   volumeSnapshots(volume: Volume, through: NodeId): Promise<readonly { readonly id: string; readonly atMs: number }[]>;
+  /** What nodes, services and tasks use. */
+  readonly usage: Usage;
   /** What a node's ingress has counted of each service. Rejects when the node does not answer within seconds. */
   ingressFigures(id: NodeId): Promise<NodeIngressFigures>;
   /** Requests to a service (full name) that a node's ingress has logged; resolves at the end, or when `signal` aborts. */

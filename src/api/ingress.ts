@@ -36,8 +36,7 @@ export function ingressHandlers(parts: Parts): Handlers<typeof contract> {
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === result.id);
       return serviceView(world, countService(world, result, tasks));
     },
-    "GET /v1/certificates": () =>
-      [...backend.world().state.certificate.values()].map(view).sort((a, b) => (a.name < b.name ? -1 : 1)),
+    "GET /v1/certificates": () => certificateViews(parts),
     "GET /v1/authority": () => {
       const record = backend.world().state.authority.get("internal");
       if (record === undefined)
@@ -84,8 +83,8 @@ function figures(parts: Parts) {
       return ingressStatsView(backend.world().state, await collect(), only);
     },
     "GET /v1/metrics": async () => {
-      const collected = await collect();
-      return new Response(renderMetrics(backend.world(), collected), {
+      const [collected, readings] = await Promise.all([collect(), backend.usage.readings()]);
+      return new Response(renderMetrics(backend.world(), collected, readings), {
         headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8", "cache-control": "no-store" },
       });
     },
@@ -116,6 +115,13 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
     });
   });
   return views.sort((a, b) => (`${a.host}${a.path}` < `${b.host}${b.path}` ? -1 : 1));
+}
+
+/** All certificates, by name. */
+export function certificateViews({ backend }: Parts): readonly CertificateView[] {
+  return [...backend.world().state.certificate.values()]
+    .map((record) => certificateView(record, (name) => backend.unitOf(name)))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** `unitOf`: as the plan for renewals has it. */

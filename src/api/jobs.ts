@@ -69,7 +69,7 @@ function allowed(parts: Parts, actor: Actor, action: string, ref: string): strin
 }
 
 /** All jobs, by name. */
-function jobViews(world: World, stack?: string): readonly JobView[] {
+export function jobViews(world: World, stack?: string): readonly JobView[] {
   return [...world.state.service.values()]
     .filter((service) => isJobMode(service.mode) && (stack === undefined || service.stack === stack))
     .sort((a, b) => (a.name < b.name ? -1 : 1))

@@ -1,10 +1,13 @@
 // Figures in the text format of Prometheus: one family after the other, a line for each service and node. A counter that is lower than before began
 // anew with the service's routes, as the format has it. Pure.
 
+import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
 import type { IngressFigures } from "../core/model/ingress-figures.ts";
 import type { World } from "../core/model/world.ts";
+import { tasksIn } from "../core/usage/reading.ts";
 import { type CollectedFigures, ingressStatsView } from "./ingress-stats.ts";
 import { iso } from "./time.ts";
+import type { NodeReading } from "./usage-backend.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
 type Family = {
@@ -35,8 +38,20 @@ const FAMILIES: readonly Family[] = [
   ),
 ];
 
+/** Each exists for nodes and for tasks. */
+const USAGE_FAMILIES = [
+  ["cpuSeconds", "cpu_seconds_total", "counter", "CPU time used"],
+  ["memoryBytes", "memory_bytes", "gauge", "Memory in use, without cached files that the kernel can drop"],
+  ["receivedBytes", "network_received_bytes_total", "counter", "Bytes received"],
+  ["sentBytes", "network_sent_bytes_total", "counter", "Bytes sent"],
+] as const;
+
 /** The whole text. */
-export function renderMetrics(world: World, collected: readonly CollectedFigures[]): string {
+export function renderMetrics(
+  world: World,
+  collected: readonly CollectedFigures[],
+  readings: readonly NodeReading[],
+): string {
   const { services } = ingressStatsView(world.state, collected);
   const rows = services.flatMap(({ service, nodes }) =>
     nodes.map(({ node, figures }) => ({ figures, labels: { service, node } })),
@@ -47,6 +62,7 @@ export function renderMetrics(world: World, collected: readonly CollectedFigures
       line("davit_node_ready", { node: node.name }, world.presence.get(node.id) === "ready" ? 1 : 0),
     ),
     ...backupLines(world),
+    ...usageLines(world, readings),
     ...head("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
     ...collected.map(({ node, figures }) =>
       line("davit_ingress_scraped", { node: node.name }, typeof figures === "string" ? 0 : 1),
@@ -63,6 +79,42 @@ export function renderMetrics(world: World, collected: readonly CollectedFigures
     ]),
   ];
   return `${lines.join("\n")}\n`;
+}
+
+/** Tasks have their ID as a label, because two of them have the same name during an update. */
+function usageLines({ state }: World, readings: readonly NodeReading[]): readonly string[] {
+  const read = readings.flatMap(({ node, reading }) => (typeof reading === "string" ? [] : [{ node, reading }]));
+  const rows = {
+    node: read.map(({ node, reading }) => ({ counters: reading.node, labels: { node: node.name } })),
+    task: read.flatMap(({ node, reading }) =>
+      tasksIn(state, node.id, reading).map(({ task, counters }) => ({
+        counters,
+        labels: { service: serviceNameOf(task, state), node: node.name, task: taskName(task, state), id: task.id },
+      })),
+    ),
+  };
+  const sizes = readings.flatMap(({ node }) => {
+    const resources = state.nodeStatus.get(node.id)?.resources;
+    return resources === undefined ? [] : [{ ...resources, node: node.name }];
+  });
+  return [
+    ...head("davit_usage_scraped", "gauge", "1 if these metrics include the usage of the node and its tasks"),
+    ...readings.map(({ node, reading }) =>
+      line("davit_usage_scraped", { node: node.name }, typeof reading === "string" ? 0 : 1),
+    ),
+    ...head("davit_node_cpus", "gauge", "Cores of the node"),
+    ...sizes.map(({ node, cpus }) => line("davit_node_cpus", { node }, cpus)),
+    ...head("davit_node_memory_capacity_bytes", "gauge", "Memory of the node"),
+    ...sizes.map(({ node, memoryBytes }) => line("davit_node_memory_capacity_bytes", { node }, memoryBytes)),
+    ...Object.entries(rows).flatMap(([kind, ofKind]) =>
+      USAGE_FAMILIES.flatMap(([field, name, type, help]) => [
+        ...head(`davit_${kind}_${name}`, type, help),
+        ...ofKind.flatMap(({ counters: { [field]: value }, labels }) =>
+          value === undefined ? [] : [line(`davit_${kind}_${name}`, labels, value)],
+        ),
+      ]),
+    ),
+  ];
 }
 
 /** A sample for each volume that has, or is to have, backups. */

@@ -49,12 +49,17 @@ function views({ backend }: Parts, nodes: readonly Node[]): NodeView[] {
   return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
 }
 
+/** All nodes, by name. */
+export function nodeViews(parts: Parts): readonly NodeView[] {
+  return views(parts, [...parts.backend.world().state.node.values()]).sort(byName);
+}
+
 /** What the state alone answers or takes. */
 function records(parts: Parts) {
   const { backend } = parts;
 
   return {
-    "GET /v1/nodes": () => views(parts, [...backend.world().state.node.values()]).sort(byName),
+    "GET /v1/nodes": () => nodeViews(parts),
     "GET /v1/nodes/{ref}": ({ params }) => view(parts, find(parts, params.ref)),
     "GET /v1/nodes/{ref}/tasks": ({ params }) => {
       const world = backend.world();

@@ -40,7 +40,7 @@ export function rolloutHandlers(parts: Parts): Handlers<typeof contract> {
 }
 
 /** All changes of services that are not their first deploy: those under way first, then the newest first. */
-function rolloutViews({ state }: World, stack?: string): readonly RolloutView[] {
+export function rolloutViews({ state }: World, stack?: string): readonly RolloutView[] {
   const views = [...state.service.values()]
     .filter((service) => stack === undefined || service.stack === stack)
     .flatMap((service) => rolloutViewOf(state, service) ?? []);

@@ -33,6 +33,7 @@ import { explainView } from "./explain.ts";
 import { logStream } from "./log-stream.ts";
 import type { Parts } from "./parts.ts";
 import type * as contract from "../contract/services.ts";
+import { serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { iso, maybe } from "./time.ts";
 
@@ -230,6 +231,8 @@ export function serviceView(world: World, { service, version, live, serving, hea
     ...maybe("rolloutState", rollout?.state),
     ...(service.asleep === undefined ? {} : { asleep: true as const }),
     waiting: byFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
+    ...maybe("problem", serviceProblem(world, service, live)),
+    ...(service.maintenance === true ? { maintenance: true as const } : {}),
     createdAt: iso(service.createdAtMs),
     updatedAt: iso(service.updatedAtMs),
   };

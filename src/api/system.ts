@@ -29,7 +29,8 @@ export function systemHandlers(parts: Parts): Handlers<typeof contract> {
 
   return {
     "GET /v1/health": () => ({ status: "ok", revision: backend.revision() }),
-    "GET /v1/version": () => {
+    "GET /v1/version": ({ actor }) => {
+      const token = backend.world().state.userToken.get(actor.id);
       const [cluster] = backend.world().state.cluster.values();
       return {
         version: options.version ?? packageJson.version,
@@ -38,22 +39,26 @@ export function systemHandlers(parts: Parts): Handlers<typeof contract> {
         epoch: backend.epoch(),
         revision: backend.revision(),
         addressPool: cluster?.addressPool ?? "",
+        caller: { name: actor.name, role: token?.role ?? "admin", ...maybe("stack", token?.stack) },
       };
     },
-    "GET /v1/audit": async ({ query }) =>
-      (await backend.audit(query.since ?? 0, Math.min(query.limit ?? MAX_AUDIT, MAX_AUDIT))).map(auditView),
+    "GET /v1/audit": async ({ query }) => (await readAudit(parts, query)).map(auditView),
     "GET /v1/backup": ({ actor }) => sendBackup(parts, actor),
     "GET /v1/recovery": async ({ actor }) => {
       await note(parts, actor, "getRecovery", "cluster", "read the recovery key");
       return backend.recovery();
     },
     "GET /v1/events": async ({ query, actor, c }) => {
+      checkStart(query);
       const resumed = Number(c.req.header("last-event-id") ?? Number.NaN);
       const asked = Number.isSafeInteger(resumed) ? resumed : query.since;
       const past = query.past ?? false;
-      const page = asked === undefined && !past ? undefined : await backend.events(asked ?? 0, 1);
+      const page =
+        asked === undefined && !past && query.last === undefined ? undefined : await backend.events(asked ?? 0, 1);
       // all that are kept begin with the oldest of them
-      const since = asked ?? (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1));
+      const since =
+        asked ??
+        (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1, page.newestSeq - (query.last ?? Infinity)));
       if (since !== undefined && page !== undefined && (since + 1 < page.oldestSeq || since > page.newestSeq)) {
         return problemResponse(
           new DavitError(
@@ -71,6 +76,26 @@ export function systemHandlers(parts: Parts): Handlers<typeof contract> {
       return eventStream(parts, actor, (sink) => sendProgress(parts, sink, ids, query.waitMonitor ?? false));
     },
   };
+}
+
+type Start = { readonly since?: number; readonly last?: number };
+
+function checkStart({ since, last }: Start): void {
+  if (since === undefined || last === undefined) return;
+  throw new DavitError("invalid_input", "invalid request: since and last both say where to begin", {
+    wayOut: "leave out one of them",
+  });
+}
+
+async function readAudit(
+  { backend }: Parts,
+  query: Start & { readonly limit?: number },
+): Promise<readonly AuditEntry[]> {
+  checkStart(query);
+  const limit = Math.min(query.limit ?? MAX_AUDIT, MAX_AUDIT);
+  if (query.last === undefined) return await backend.audit(query.since ?? 0, limit);
+  // its numbers have gaps, so they do not tell where the last ones begin; the store limits its length
+  return (await backend.audit(0, Number.MAX_SAFE_INTEGER)).slice(-query.last).slice(0, limit);
 }
 
 /** It is sent also when it cannot be noted: a disk that is full is a reason to make one. */

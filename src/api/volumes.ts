@@ -5,23 +5,27 @@ import { promoteCopy } from "../core/commands/promote-copy.ts";
 import { resolveRef } from "../core/commands/resolve.ts";
 import { volumesWithData } from "../core/facts/replica-volumes.ts";
 import { forgetData, removeOldCopies, removeVolume } from "../core/commands/volumes.ts";
+import type { State } from "../core/model/world.ts";
 import type * as contract from "../contract/volumes.ts";
 import { type Handlers, mutate, requireStack } from "./bind.ts";
 import type { Parts } from "./parts.ts";
 import { volumeDataHandlers } from "./volume-data.ts";
 import { networkView, volumeDeletionViews, volumeSizes, volumeView } from "./volume-views.ts";
 
+const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
+
+/** All volumes, by name. */
+export function volumeViews(state: State): readonly contract.VolumeView[] {
+  return volumesWithData(state)
+    .map((volume) => volumeView(state, volume))
+    .sort(byName);
+}
+
 export function volumeHandlers(parts: Parts): Handlers<typeof contract> {
   const { backend } = parts;
-  const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
 
   return {
-    "GET /v1/volumes": () => {
-      const { state } = backend.world();
-      return volumesWithData(state)
-        .map((volume) => volumeView(state, volume))
-        .sort(byName);
-    },
+    "GET /v1/volumes": () => volumeViews(backend.world().state),
     "GET /v1/volumes/{ref}": ({ params }) => {
       const { state } = backend.world();
       return volumeView(state, resolveRef("volume", state.volume.values(), params.ref));

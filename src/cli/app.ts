@@ -28,6 +28,7 @@ import { restore } from "./system/restore.ts";
 import { upgrade } from "./system/upgrade.ts";
 import { events, ps, rebalance, up, version } from "./system/verbs.ts";
 import { TOKEN_COMMANDS } from "./token.ts";
+import { top } from "./top.ts";
 import { unknownCommand } from "./unknown-command.ts";
 import { VOLUME_COMMANDS } from "./volume.ts";
 
@@ -75,6 +76,7 @@ function rootRoutes() {
       upgrade,
       deploy,
       ps,
+      top,
       lookup,
       node: noun("manage nodes: add, drain, remove", NODE_COMMANDS),
       stack: noun("manage stacks, the services of Compose files", STACK_COMMANDS),

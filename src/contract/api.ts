@@ -15,7 +15,9 @@ import * as services from "./services.ts";
 import * as stacks from "./stacks.ts";
 import * as system from "./system.ts";
 import * as tasks from "./tasks.ts";
+import * as usage from "./usage.ts";
 import * as volumes from "./volumes.ts";
+import * as watch from "./watch.ts";
 
 const CONTRACT = {
   ...system,
@@ -31,6 +33,8 @@ const CONTRACT = {
   ...volumes,
   ...backups,
   ...secrets,
+  ...usage,
+  ...watch,
 };
 export type Contract = typeof CONTRACT;
 

@@ -94,6 +94,10 @@ const serviceFields = {
   asleep: optional(z.literal(true)),
   /** Reasons of tasks without a node, by frequency. */
   waiting: z.array(text),
+  /** Why it does not run as it should, what to do, and the task that shows it. Absent while tasks are merely starting. */
+  problem: optional(z.object({ reason: text, hint: text, taskId: optional(text) })),
+  /** Its routes show the maintenance page. */
+  maintenance: optional(z.literal(true)),
   createdAt: time,
   updatedAt: time,
 };

@@ -11,7 +11,16 @@ export const healthSchema = z.object({ status: z.literal("ok"), revision: whole 
 export type HealthView = Of<typeof healthSchema>;
 
 export const versionSchema = z
-  .object({ version: text, protocol: whole, clusterId: text, epoch: whole, revision: whole, addressPool: text })
+  .object({
+    version: text,
+    protocol: whole,
+    clusterId: text,
+    epoch: whole,
+    revision: whole,
+    addressPool: text,
+    /** Who asked. The owner of the socket is an admin. */
+    caller: optional(z.object({ name: text, role: z.enum(["admin", "deployer", "viewer"]), stack: optional(text) })),
+  })
   .openapi("Version");
 export type VersionView = Of<typeof versionSchema>;
 
@@ -90,6 +99,13 @@ const ids = z
   .union([z.string(), z.array(z.string()).max(500)])
   .openapi({ type: "array", items: { type: "string" }, description: "IDs of services" });
 
+const last = optional(
+  z.coerce.number().pipe(z.int().min(1).max(1_000)).openapi({
+    type: "integer",
+    description: "begin with the newest N that are stored, at most 1000; not with `since`",
+  }),
+);
+
 export const getHealth = endpoint("GET /v1/health", {
   summary: "Checks whether the coordinator answers",
   access: "none",
@@ -97,7 +113,7 @@ export const getHealth = endpoint("GET /v1/health", {
 });
 
 export const getVersion = endpoint("GET /v1/version", {
-  summary: "Version, cluster, epoch and revision",
+  summary: "Version, cluster, epoch, revision, and the caller's role",
   access: "read",
   answer: versionSchema,
 });
@@ -108,6 +124,7 @@ export const getEvents = endpoint("GET /v1/events", {
   access: "read",
   query: z.strictObject({
     since: number("sequence number of the last event seen"),
+    last,
     past: flag("end the stream after the stored events"),
     type: z.exactOptional(z.string().max(255).openapi({ description: "prefix of the event's type, such as task." })),
   }),
@@ -120,6 +137,7 @@ export const getAudit = endpoint("GET /v1/audit", {
   access: "admin",
   query: z.strictObject({
     since: number("start after this sequence number"),
+    last,
     limit: number("number of entries, at most 1000"),
   }),
   answer: z.array(auditSchema),

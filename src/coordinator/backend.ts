@@ -54,6 +54,7 @@ export type BackendInput = {
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
+  readonly usage: Backend["usage"];
 };
 
 /** What each command is given besides the state. */
@@ -97,6 +98,7 @@ export function createBackend(input: BackendInput): Backend {
     blobs: input.blobs,
     backup: input.backup,
     recovery: input.recovery,
+    usage: input.usage,
     join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
     joining: () => input.joins.underWay(),
     upgradeNode: (id, request, onProgress, signal) =>

@@ -41,6 +41,8 @@ import { createRecovery } from "./recovery.ts";
 import { RefusalLog } from "./refusal-log.ts";
 import { readOldAgent } from "./restore/old-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
+import { historyFileIn } from "./usage/history-file.ts";
+import { UsageMeter } from "./usage/usage-meter.ts";
 
 /** Restores the state from the newest copy on a node; resolves with an exit code. */
 export type RestoreFrom = (node: string, dataDir: string) => Promise<number>;
@@ -122,6 +124,7 @@ async function serve(options: UpOptions): Promise<number> {
   });
   parts.start();
   parts.recovery.start();
+  parts.usage.start();
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => ending.resolve(undefined));
   announce(adapters.log, options, opened.queue.state, opened.epoch.epoch);
   tellNewKey(adapters.log, opened.recoveryKey);
@@ -130,6 +133,7 @@ async function serve(options: UpOptions): Promise<number> {
   // while the nodes are connected
   if (failure === undefined) await parts.recovery.stop();
   parts.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
+  await parts.usage.stop();
   await api.stop();
   await opened.queue.close("the coordinator is stopping");
   parts.links.close();
@@ -265,12 +269,14 @@ function assemble(input: AssembleInput) {
   const recovery = createRecovery({ ...adapters, ...hosts, key: recoveryKey.text, queue, coordinator, backup });
   const history = { store, epoch: epoch.epoch };
   const refusals = new RefusalLog({ ...history, clock, log: createLog("audit") });
+  const usage = createUsageMeter(input, coordinator, hosts.calls);
   const backend = createBackend({
     ...given,
     ...history,
     ...hosts,
     queue,
     coordinator,
+    usage,
     refusals,
     backup,
     recovery: recovery.view,
@@ -280,6 +286,7 @@ function assemble(input: AssembleInput) {
   return {
     backend,
     refusals,
+    usage,
     links,
     signer,
     trust,
@@ -295,6 +302,20 @@ function assemble(input: AssembleInput) {
       running.stop(reason);
     },
   };
+}
+
+function createUsageMeter(
+  { adapters, options, queue }: AssembleInput,
+  coordinator: BackendInput["coordinator"],
+  calls: BackendInput["calls"],
+): UsageMeter {
+  return new UsageMeter({
+    clock: adapters.clock,
+    log: createLog("usage"),
+    world: () => coordinator.worldOf(queue.state),
+    ask: (node) => calls.usage(node),
+    file: historyFileIn(options.dataDir),
+  });
 }
 
 /** Only in a terminal: a log is read by others, and kept. */

@@ -77,6 +77,8 @@ function everyCall(): readonly Call[] {
     ["GET", "/v1/ingress"],
     ["GET", "/v1/ingress/stats"],
     ["GET", "/v1/metrics"],
+    ["GET", "/v1/usage"],
+    ["GET", "/v1/usage/history?service=shop_web"],
     ["GET", "/v1/stacks"],
     ["GET", "/v1/stacks/shop"],
     [PASS, "60000"],
@@ -251,8 +253,8 @@ describe("the published document", () => {
       seen.add(checker.operationOf(method, path).operation.operationId);
     }
     const all = checker.operationIds;
-    // a terminal: a websocket, which no such document describes
-    expect(all.filter((id) => !seen.has(id))).toEqual(["execInTask"]);
+    // a terminal: a websocket, which no such document describes; a watch never ends: watch.test.ts checks its events
+    expect(all.filter((id) => !seen.has(id))).toEqual(["execInTask", "watch"]);
   });
 
   test("is kept by refusals", async () => {

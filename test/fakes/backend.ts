@@ -31,6 +31,7 @@ import { readExecRequest } from "../../workers/agent/http/exec.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
 import { Chance } from "../sim/kernel/chance.ts";
 import { Life } from "../sim/kernel/scheduler.ts";
+import { modelMeter, steadyReading } from "./model-usage.ts";
 import { silentLog } from "./silent-log.ts";
 import { WorldModel } from "./world-model.ts";
 
@@ -180,6 +181,7 @@ class Surroundings {
         exec: async (_node, _taskId, query) => this.execOf(readExecRequest(new URLSearchParams(query))),
         state: async ({ id }) => ({ nodeId: id }),
         ingressFigures: async ({ id }) => this.figuresOf(id),
+        usage: async (node) => steadyReading(this.model.state, node, this.model.nowMs),
         accessLog: async ({ id }, { service = "" }, onLine) => {
           for (const line of this.accessLinesOf(id, service)) onLine({ ...line, attempt: 1 });
         },
@@ -206,7 +208,11 @@ class Surroundings {
   }
 }
 
-export type TestBackend = Surroundings & Backend;
+export type TestBackend = Surroundings &
+  Backend & {
+    /** Lets minutes go by in which only usage is recorded. */
+    readonly recordUsage: (minutes: number) => Promise<void>;
+  };
 
 /** A coordinator that has just started for the first time, without nodes. */
 export async function createTestBackend(imagesFolder = "/dev/null/images"): Promise<TestBackend> {
@@ -223,11 +229,14 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
   const hasher = createHasher();
   const secretKey = new Uint8Array(randomBytes(32));
   const copy = async () => ({ bytes: new TextEncoder().encode("a database"), revision: queue.revision });
+  const coordinator = around.coordinatorOn(queue);
+  const usage = modelMeter(() => coordinator.worldOf(queue.state), clock);
   const backend = createBackend({
     ...around.hosts,
     queue,
     store,
-    coordinator: around.coordinatorOn(queue),
+    coordinator,
+    usage,
     epoch: epoch.epoch,
     clock,
     random,
@@ -242,7 +251,13 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     unitOf: unitBy(hasher),
     provesByDns: false,
   });
-  return Object.assign(around, backend);
+  const recordUsage = async (minutes: number): Promise<void> => {
+    for (let minute = 0; minute < minutes; minute++) {
+      model.nowMs += 60_000;
+      await usage.recordMinute();
+    }
+  };
+  return Object.assign(around, backend, { recordUsage });
 }
 
 /** A disk that takes no time. */

@@ -26,6 +26,7 @@ import { createCalendar } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
+import { modelMeter } from "../fakes/model-usage.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
 export type Recorded = { readonly atMs: number; readonly registry: string };
@@ -86,6 +87,7 @@ export async function openRecorded(release: string): Promise<Opened> {
     queue,
     store,
     coordinator,
+    usage: modelMeter(() => coordinator.worldOf(queue.state), clock),
     joins: nowhere,
     upgrades: nowhere,
     calls: nowhere,

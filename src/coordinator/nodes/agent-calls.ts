@@ -46,6 +46,8 @@ export type AgentCalls = {
   state(node: Node): Promise<unknown>;
   /** Traffic of each service through the node's ingress. */
   ingressFigures(node: Node): Promise<NodeIngressFigures>;
+  /** Counters of the node and its tasks, unchecked. Rejects with `not_found` if the agent is too old. */
+  usage(node: Node): Promise<unknown>;
   /** Like `logs`, for the requests that the node's ingress has logged. */
   accessLog(
     node: Node,
@@ -75,11 +77,8 @@ export function createAgentCalls(input: AgentCallsInput): AgentCalls {
       const response = await call(input, node, "agent:observe", "/v1/state", AbortSignal.timeout(ANSWER_TIMEOUT_MS));
       return JSON.parse(await readText(node, response)) as unknown;
     },
-    ingressFigures: async (node) => {
-      const signal = AbortSignal.timeout(FIGURES_TIMEOUT_MS);
-      const response = await call(input, node, "agent:observe", "/v1/ingress/figures", signal, FIGURES_TIMEOUT_MS);
-      return JSON.parse(await readText(node, response)) as NodeIngressFigures;
-    },
+    ingressFigures: (node) => figures(input, node, "/v1/ingress/figures") as Promise<NodeIngressFigures>,
+    usage: (node) => figures(input, node, "/v1/usage"),
     accessLog: async (node, query, onLine, signal) => {
       const path = `/v1/ingress/log?${new URLSearchParams(query).toString()}`;
       await readLines(node, await call(input, node, "agent:logs", path, signal), onLine, signal);
@@ -97,6 +96,12 @@ export function createAgentCalls(input: AgentCallsInput): AgentCalls {
       return JSON.parse(await readText(node, response)) as PeerMeasurement;
     },
   };
+}
+
+async function figures(input: AgentCallsInput, node: Node, path: string): Promise<unknown> {
+  const signal = AbortSignal.timeout(FIGURES_TIMEOUT_MS);
+  const response = await call(input, node, "agent:observe", path, signal, FIGURES_TIMEOUT_MS);
+  return JSON.parse(await readText(node, response)) as unknown;
 }
 
 async function call(

@@ -17,6 +17,7 @@ import { serveHostStream } from "./host-stream.ts";
 import { answerImages } from "./images.ts";
 import { sendLogs } from "./logs.ts";
 import { measurePeers } from "./peers.ts";
+import { readUsage } from "./usage.ts";
 
 /** Streams (logs, exec) at once: what a handful of people watching need, and no more than the agent's memory bears. */
 export const MAX_STREAMS = 64;
@@ -32,7 +33,17 @@ const STATUS: Readonly<Record<string, number>> = {
 type Route = {
   readonly scope: string;
   readonly taskId?: string;
-  readonly kind: "logs" | "exec" | "state" | "peers" | "figures" | "access-log" | "host" | "host-stream" | "images";
+  readonly kind:
+    | "logs"
+    | "exec"
+    | "state"
+    | "peers"
+    | "figures"
+    | "usage"
+    | "access-log"
+    | "host"
+    | "host-stream"
+    | "images";
 };
 
 /** Listens until `close` is called. */
@@ -93,6 +104,7 @@ async function answer(
     if (route.kind === "peers")
       return await counted(async () => sendJson(response, 200, await measurePeers(context.core, url.searchParams)));
     if (route.kind === "figures") return sendJson(response, 200, await context.ingress.figures());
+    if (route.kind === "usage") return sendJson(response, 200, await readUsage(context));
     if (route.kind === "host") return await counted(async () => sendJson(response, 200, await runHostCommand(request)));
     if (route.kind === "images") return sendJson(response, 200, await answerImages(context, url, request));
     if (route.kind === "access-log") return await counted(() => sendAccessLog(url.searchParams, response));
@@ -141,6 +153,7 @@ function routeOf(method: string, path: string): Route {
   if (path === "/v1/state" && method === "GET") return { kind: "state", scope: "agent:observe" };
   if (path === "/v1/peers" && method === "GET") return { kind: "peers", scope: "agent:observe" };
   if (path === "/v1/ingress/figures" && method === "GET") return { kind: "figures", scope: "agent:observe" };
+  if (path === "/v1/usage" && method === "GET") return { kind: "usage", scope: "agent:observe" };
   if (path === "/v1/ingress/log" && method === "GET") return { kind: "access-log", scope: "agent:logs" };
   if (path === "/v1/host/command" && method === "POST") return { kind: "host", scope: "agent:host" };
   if (path === "/v1/host/stream" && method === "POST") return { kind: "host-stream", scope: "agent:host" };

@@ -1,0 +1,106 @@
+// davit top: what nodes, services and tasks use now. On a terminal it updates until Ctrl-C; otherwise it prints once.
+
+import { buildCommand } from "@stricli/core";
+import type { DavitClient } from "../client/types.ts";
+import type { UsageView } from "../contract/usage.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { type CliContext, JSON_FLAG, note, pause, say, sayJson } from "./context.ts";
+import { serviceNames } from "./refs.ts";
+import { LiveLines } from "./render/live.ts";
+import { missingLines, USAGE_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
+
+const UPDATE_MS = 2_000;
+
+type TopFlags = UsageLayout & { readonly once: boolean; readonly json: boolean };
+
+export const top = buildCommand<TopFlags, [string | undefined], CliContext>({
+  docs: {
+    brief: "show the CPU, memory and network usage of nodes and services",
+    fullDescription: `Shows what nodes and services use now. On a terminal it updates every 2 seconds until Ctrl-C.
+
+CPU      busy cores: 0.50 is half of one core
+MEMORY   without cached files that the kernel can drop
+IN, OUT  network traffic
+REQ/S    requests through ingress routes; 5XX/S: those that failed
+-        not measured`,
+  },
+  parameters: {
+    positional: {
+      kind: "tuple",
+      parameters: [
+        {
+          placeholder: "SERVICE",
+          brief: "show only this service and its tasks (name or ID)",
+          proposeCompletions: serviceNames,
+          parse: String,
+          optional: true,
+        },
+      ],
+    },
+    flags: {
+      tasks: { kind: "boolean", brief: "also show each task", default: false },
+      sort: { kind: "enum", values: USAGE_ORDERS, brief: "order of services and tasks", default: "cpu" },
+      once: { kind: "boolean", brief: "print once, also on a terminal", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func({ tasks, sort, once, json }, ref) {
+    const client = await this.client();
+    const only = ref === undefined ? undefined : (await client("GET /v1/services/{ref}", { ref })).id;
+    const layout = { sort, tasks: tasks || only !== undefined };
+    const usage = await measure(client, only);
+    if (json) return sayJson(this, usage);
+    if (!once && this.terminal.isInteractive)
+      return await keepShowing(this, usage, () => measure(client, only), layout);
+    for (const line of missingLines(usage)) note(this, line);
+    say(this, usageLines(usage, layout).join("\n"));
+  },
+});
+
+/** `only`: the ID of a service. */
+async function measure(client: DavitClient, only: string | undefined): Promise<UsageView> {
+  const usage = await client("GET /v1/usage").catch((cause: unknown) => {
+    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
+    throw new DavitError("not_supported", "cannot show the usage: the coordinator is too old to measure it", {
+      wayOut: "run davit upgrade",
+      cause,
+    });
+  });
+  if (only === undefined) return usage;
+  const services = usage.services.filter(({ id }) => id === only);
+  return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === only) };
+}
+
+/** Runs until Ctrl-C, also while the coordinator restarts. */
+async function keepShowing(
+  context: CliContext,
+  first: UsageView,
+  next: () => Promise<UsageView>,
+  layout: UsageLayout,
+): Promise<void> {
+  const { terminal } = context;
+  const live = new LiveLines({
+    write: (text) => terminal.write("stdout", Buffer.from(text)),
+    size: () => terminal.size(),
+  });
+  const linesOf = (usage: UsageView): readonly string[] => [...missingLines(usage), ...usageLines(usage, layout)];
+  const abort = new AbortController();
+  const interrupted = Promise.withResolvers<undefined>();
+  const release = context.onInterrupt(() => (abort.abort(), interrupted.resolve(undefined)));
+  try {
+    let lines: readonly string[] | undefined = linesOf(first);
+    while (lines !== undefined) {
+      live.show(lines);
+      await pause(context, UPDATE_MS, abort.signal);
+      if (abort.signal.aborted) return;
+      lines = await Promise.race([next().then(linesOf, waitingLines), interrupted.promise]);
+    }
+  } finally {
+    release();
+  }
+}
+
+function waitingLines(error: unknown): readonly string[] {
+  if (!(error instanceof DavitError) || (error.code !== "unavailable" && error.code !== "timeout")) throw error;
+  return ["waiting for the coordinator; press Ctrl-C to stop", error.message];
+}

@@ -1,0 +1,80 @@
+// What nodes, services and tasks use of CPU, memory and network: now, and in the last 24 hours.
+
+import { z } from "@hono/zod-openapi";
+import { optional, text, time, whole } from "./answer-fields.ts";
+import { endpoint } from "./endpoint.ts";
+import { short } from "./fields.ts";
+import type { Of } from "./of.ts";
+
+/** Absent when it is not measured. */
+const figure = optional(z.number());
+const resources = {
+  /** 1 is one busy core. */
+  cpuCores: figure,
+  /** Without cached files that the kernel can drop. */
+  memoryBytes: figure,
+  receivedBytesPerSecond: figure,
+  sentBytesPerSecond: figure,
+};
+const figuresSchema = z.object({
+  ...resources,
+  /** Through the ingress; absent for a service without routes. */
+  requestsPerSecond: figure,
+  /** Responses with a status of 500 or more. */
+  errorsPerSecond: figure,
+});
+export type Figures = Of<typeof figuresSchema>;
+
+const usageSchema = z
+  .object({
+    at: time,
+    /** The whole host, also what davit did not start. */
+    nodes: z.array(z.object({ id: text, name: text, ...resources, cpus: z.number(), memoryTotalBytes: z.number() })),
+    /** Sums over the nodes that answered. */
+    services: z.array(z.object({ id: text, name: text, stack: optional(text), ...figuresSchema.shape })),
+    tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, ...resources })),
+    /** Nodes that are not included. */
+    missing: z.array(z.object({ node: text, reason: text })),
+  })
+  .openapi("Usage");
+export type UsageView = Of<typeof usageSchema>;
+
+/** A value for each step, oldest first; null where nothing was measured. */
+const values = z.array(z.number().nullable());
+
+const usageHistorySchema = z
+  .object({
+    /** When the first step begins. */
+    start: time,
+    stepSeconds: whole,
+    cpuCores: values,
+    memoryBytes: values,
+    receivedBytesPerSecond: values,
+    sentBytesPerSecond: values,
+    requestsPerSecond: values,
+    errorsPerSecond: values,
+  })
+  .openapi("UsageHistory");
+export type UsageHistoryView = Of<typeof usageHistorySchema>;
+
+export const getUsage = endpoint("GET /v1/usage", {
+  summary: "What nodes, services and tasks use now: CPU, memory, network, requests",
+  access: "read",
+  answer: usageSchema,
+});
+
+export const getUsageHistory = endpoint("GET /v1/usage/history", {
+  summary: "Past usage of a service, of a node, or of the whole cluster, for up to 24 hours",
+  access: "read",
+  query: z.strictObject({
+    service: optional(short.openapi({ description: "name or ID" })),
+    node: optional(short.openapi({ description: "name or ID" })),
+    seconds: optional(
+      z.coerce
+        .number()
+        .pipe(z.int().min(1).max(86_400))
+        .openapi({ type: "integer", description: "how far back; default: 3600, maximum: 86400" }),
+    ),
+  }),
+  answer: usageHistorySchema,
+});

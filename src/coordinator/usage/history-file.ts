@@ -1,0 +1,60 @@
+// The history of usage in a file of its own beside the database, so that it makes no commits and is in no backup or copy of the state. The file is a
+// line of JSON, then the values of each series, all in gzip, whose checksum finds damage. It is replaced by renaming.
+
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { gunzip, gzip } from "node:zlib";
+import { emptyHistory, type History, MAX_SERIES, SERIES_LENGTH } from "../../core/usage/history.ts";
+
+const FORMAT = 1;
+const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
+/** With room for the keys. */
+const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
+
+type Head = { readonly format: number; readonly minute: number; readonly keys: readonly string[] };
+
+export type HistoryFile = {
+  /** Empty if there is no file. Rejects if it is damaged. */
+  readonly read: () => Promise<History>;
+  readonly write: (history: History) => Promise<void>;
+};
+
+export function historyFileIn(dataDir: string): HistoryFile {
+  const path = join(dataDir, "usage.gz");
+  return {
+    read: async () => {
+      try {
+        return decode(await promisify(gunzip)(await readFile(path), { maxOutputLength: MAX_BYTES }));
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code === "ENOENT") return emptyHistory();
+        throw error;
+      }
+    },
+    write: async (history) => {
+      try {
+        await writeFile(`${path}.new`, await promisify(gzip)(encode(history)), { mode: 0o600, flush: true });
+        await rename(`${path}.new`, path);
+      } finally {
+        // on a full disk, the database needs the room more
+        await rm(`${path}.new`, { force: true });
+      }
+    },
+  };
+}
+
+function encode({ minute, series }: History): Buffer {
+  const head: Head = { format: FORMAT, minute, keys: [...series.keys()] };
+  const values = [...series.values()].map(({ buffer }) => new Uint8Array(buffer));
+  return Buffer.concat([Buffer.from(`${JSON.stringify(head)}\n`), ...values]);
+}
+
+function decode(bytes: Buffer): History {
+  const start = bytes.indexOf("\n") + 1;
+  const { format, minute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Head;
+  if (format !== FORMAT || bytes.length !== start + keys.length * SERIES_BYTES)
+    throw new Error("it has the format of another version of davit");
+  const all = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
+  const series = keys.map((key, at) => [key, all.slice(at * SERIES_LENGTH, (at + 1) * SERIES_LENGTH)] as const);
+  return { minute, series: new Map(series) };
+}

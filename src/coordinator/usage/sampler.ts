@@ -1,0 +1,60 @@
+// Asks all nodes for their counters, and compares them with those of the last time. A node without a recent reading is asked twice. Nodes that do not
+// answer are named, and delay the others by seconds at most.
+
+import type { UsageView } from "../../contract/usage.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { UsageReading } from "../../core/model/usage-counters.ts";
+import type { World } from "../../core/model/world.ts";
+import { checkedReading } from "../../core/usage/reading.ts";
+import { isSpan, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
+import type { Clock } from "../../ports/clock.ts";
+
+/** Between two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
+const FIRST_SPAN_MS = 1_000;
+/** Includes making the connection. Shorter than the 5 s between two events of a watch. */
+const ANSWER_MS = 4_000;
+
+export type SamplerInput = {
+  readonly clock: Clock;
+  readonly world: () => World;
+  /** The answer of a node's agent. */
+  readonly ask: (node: Node) => Promise<unknown>;
+};
+
+/** A node's counters, or why there are none. Never rejects. */
+export async function readNode({ clock, world, ask }: SamplerInput, node: Node): Promise<UsageReading | string> {
+  const presence = world().presence.get(node.id);
+  if (presence !== "ready") return `it is ${presence ?? "not connected"}`;
+  const late = Promise.withResolvers<string>();
+  const timer = clock.after(ANSWER_MS, () => late.resolve(`it did not answer within ${ANSWER_MS / 1_000} s`));
+  try {
+    return await Promise.race([ask(node).then(checkedReading), late.promise]);
+  } catch (error) {
+    const isOld = error instanceof DavitError && error.code === "not_found";
+    return isOld ? "its agent is too old to measure usage: run davit upgrade" : reasonOf(error);
+  } finally {
+    timer.cancel();
+  }
+}
+
+/** Each call of the result gives the mean usage since the call before, if that was at most `maxSpanMs` ago. It never rejects. */
+export function createSampler(input: SamplerInput, maxSpanMs: number): () => Promise<UsageView> {
+  const { clock, world } = input;
+  let last = new Map<string, UsageReading>();
+  const sample = async (node: Node): Promise<NodeSample> => {
+    const before = last.get(node.id);
+    const first = await readNode(input, node);
+    if (typeof first === "string") return { node, reason: first };
+    if (before !== undefined && isSpan(before, first, maxSpanMs)) return { node, before, after: first };
+    await clock.sleep(FIRST_SPAN_MS);
+    const second = await readNode(input, node);
+    if (typeof second === "string") return { node, reason: second };
+    return isSpan(first, second, Infinity) ? { node, before: first, after: second } : { node, reason: "it restarted" };
+  };
+  return async () => {
+    const samples = await Promise.all([...world().state.node.values()].map(sample));
+    last = new Map(samples.flatMap((one) => ("after" in one ? [[one.node.id, one.after]] : [])));
+    return usageView(world().state, samples, clock.nowMs());
+  };
+}

@@ -1,0 +1,117 @@
+// Measures usage: once a minute for the history, and otherwise only when somebody asks. The two have separate readings, so the history is the same
+// whether or not somebody watches. Nothing of it goes through the commit queue.
+
+import type { Usage } from "../../api/usage-backend.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { emptyHistory, historyView, MINUTE_MS, record } from "../../core/usage/history.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Log } from "../../ports/log.ts";
+import { Loop } from "../../ports/loop.ts";
+import type { HistoryFile } from "./history-file.ts";
+import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
+
+/** A mean over a longer time is not the present. */
+const PRESENT_SPAN_MS = 12_000;
+/** However many callers ask, nodes are asked at most this often. */
+const REUSE_MS = 1_500;
+/** A crash loses at most this much of the history. Each save writes the whole file. */
+const SAVE_EVERY_MINUTES = 5;
+
+export type UsageMeterInput = SamplerInput & { readonly file: HistoryFile; readonly log: Log };
+
+export class UsageMeter implements Usage {
+  readonly present: Usage["present"];
+  readonly readings: Usage["readings"];
+  readonly #input: UsageMeterInput;
+  readonly #sampleMinute: Usage["present"];
+  readonly #loop: Loop;
+  #history = emptyHistory();
+  #isSaved = true;
+  /** Reading and writing the file, one after the other. Never rejects. */
+  #fileWork: Promise<void>;
+
+  constructor(input: UsageMeterInput) {
+    const { clock, log, world, file } = input;
+    this.#input = input;
+    this.present = reused(clock, createSampler(input, PRESENT_SPAN_MS));
+    this.readings = reused(clock, () =>
+      Promise.all(
+        [...world().state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) })),
+      ),
+    );
+    this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
+    this.#loop = new Loop({
+      clock,
+      run: () => this.recordMinute().then(() => this.#untilNextMinuteMs()),
+      onError: (error) => log.error("cannot record the usage", { reason: reasonOf(error) }),
+      retryMs: MINUTE_MS,
+    });
+    this.#fileWork = file.read().then(
+      (history) => void (this.#history = history),
+      (error: unknown) => log.warn("cannot read the history of usage; it starts empty", { reason: reasonOf(error) }),
+    );
+  }
+
+  start(): void {
+    this.#loop.wakeIn(this.#untilNextMinuteMs());
+  }
+
+  /** Saves the history. Never rejects. */
+  stop(): Promise<void> {
+    this.#loop.stop();
+    return this.#save();
+  }
+
+  async history(key: string, seconds: number): ReturnType<Usage["history"]> {
+    await this.#fileWork;
+    // the minute that is being measured is no gap
+    const minute = this.#lastMinute() - (this.#loop.isRunning ? 1 : 0);
+    return historyView(this.#history, key, minute, seconds);
+  }
+
+  /** Measures the minute that has just ended. */
+  async recordMinute(): Promise<void> {
+    const minute = this.#lastMinute();
+    const [usage] = await Promise.all([this.#sampleMinute(), this.#fileWork]);
+    if (this.#loop.isStopped) return;
+    const { node, service } = this.#input.world().state;
+    record(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
+    this.#isSaved = false;
+    if (minute % SAVE_EVERY_MINUTES === 0) void this.#save();
+  }
+
+  #lastMinute(): number {
+    return Math.floor(this.#input.clock.nowMs() / MINUTE_MS) - 1;
+  }
+
+  /** A little longer, because timers and the wall clock differ by milliseconds. */
+  #untilNextMinuteMs(): number {
+    return MINUTE_MS - (this.#input.clock.nowMs() % MINUTE_MS) + 50;
+  }
+
+  #save(): Promise<void> {
+    const { file, log } = this.#input;
+    this.#fileWork = this.#fileWork.then(async () => {
+      if (this.#isSaved) return;
+      try {
+        await file.write(this.#history);
+        this.#isSaved = true;
+      } catch (error) {
+        log.warn("cannot save the history of usage; a restart would leave a gap", { reason: reasonOf(error) });
+      }
+    });
+    return this.#fileWork;
+  }
+}
+
+/** Callers share a measurement while it runs, and for a moment after it. */
+function reused<Result>(clock: Clock, measure: () => Promise<Result>): () => Promise<Result> {
+  let result: Promise<Result> | undefined;
+  let untilMs = 0;
+  return () => {
+    if (result !== undefined && clock.bootMs() < untilMs) return result;
+    untilMs = Infinity;
+    result = measure().finally(() => void (untilMs = clock.bootMs() + REUSE_MS));
+    return result;
+  };
+}

@@ -1,0 +1,72 @@
+// What a service says about why it does not run, and what to do.
+
+import { expect, test } from "vitest";
+import { serviceViews } from "../../src/api/services.ts";
+import type { ServiceView } from "../../src/contract/services.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { template, WorldModel } from "../fakes/world-model.ts";
+
+const one = { kind: "replicated", replicas: 1 } as const;
+
+function deployed(changes: Parameters<typeof template>[0] = {}): WorldModel {
+  const model = new WorldModel();
+  model.node("n1");
+  model.volume("data");
+  model.deploy("web", one, template(changes));
+  return model;
+}
+
+function problemIn(model: WorldModel): ServiceView["problem"] {
+  return serviceViews(model.world())[0]?.problem;
+}
+
+test("a service has no problem at any moment of a start and an update that go well", () => {
+  const model = deployed({ volume: "data" });
+  model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
+  model.deploy("web", one, template({ volume: "data", image: "web:v2" }));
+  model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
+});
+
+test.each([
+  [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image"],
+  [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container"],
+  [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check"],
+  [{ state: "failed", reason: "exit code 1" }, "read the task's logs"],
+] as const)("a task with the status %j is named with its reason and a hint", (status, hint) => {
+  const model = deployed();
+  model.rest();
+  const { id } = model.live("web")[0] ?? expect.fail("no task");
+  model.status(id, status);
+  expect(problemIn(model)).toEqual({
+    reason: `web.1: ${status.reason}`,
+    hint: expect.stringContaining(hint),
+    taskId: id,
+  });
+});
+
+test("a service that no node can take says what the nodes lack", () => {
+  const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
+  const model = deployed({ placement: { constraints, spreadOver: [], maxPerNode: 0, platforms: [] } });
+  model.run(1_000);
+  expect(problemIn(model)?.reason).toBe("web.1: 1 node lacks label disk=ssd");
+});
+
+test("a service whose data is on a lost node says to bring the node back", () => {
+  const model = deployed({ volume: "data" });
+  model.run(12_000);
+  model.lose(asId("n1"));
+  model.run(1_000);
+  expect(problemIn(model)?.hint).toContain("bring the node back");
+});
+
+test("a failed update suggests a rollback, which ends the problem", () => {
+  const model = deployed();
+  model.run(12_000);
+  model.broken.add("web:v2");
+  model.deploy("web", one, template({ image: "web:v2" }));
+  model.run(12_000);
+  expect(problemIn(model)?.hint).toContain("roll back");
+  model.goBack("web", 1);
+  model.run(12_000);
+  expect(problemIn(model)).toBeUndefined();
+});

@@ -1,0 +1,81 @@
+// Usage as people and Prometheus read it: davit top with and without a terminal, and the metrics.
+
+import { expect, test } from "vitest";
+import { EXIT } from "../../src/cli/exit-codes.ts";
+import { deploy, serve, type Serving, until } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Harness, shownBy } from "./harness.ts";
+
+async function shop(): Promise<Serving> {
+  const serving = await serve();
+  const { backend, client } = serving;
+  backend.model.node("n1");
+  backend.model.lose(backend.model.node("n2"));
+  const ingress = [{ host: "shop.test", path: "/", port: 8080, tls: "off" as const }];
+  const web = { ...serviceOf("shop", "web", { replicas: 2 }), ingress };
+  await deploy(client, stackOf("shop", [web, serviceOf("shop", "db", { replicas: 1 })]));
+  backend.run(10_000);
+  return serving;
+}
+
+async function printed({ client }: Serving, ...argv: string[]): Promise<Harness> {
+  const cli = new Harness({ client });
+  expect(await cli.run("top", ...argv)).toBe(0);
+  return cli;
+}
+
+test("without a terminal, top prints once, the busiest service first, and warns of missing nodes", async () => {
+  const serving = await shop();
+  const { stdout, stderr } = await printed(serving);
+  expect(stdout).toMatchInlineSnapshot(`
+    "NODE  CPU        MEMORY              IN        OUT
+    n1    0.50 of 4  320 MiB of 7.5 GiB  10 KiB/s  40 KiB/s
+
+    SERVICE   CPU   MEMORY  IN         OUT        REQ/S  5XX/S
+    shop_web  0.10  64 MiB  2.0 KiB/s  8.0 KiB/s  10.0   0.1
+    shop_db   0.05  32 MiB  1.0 KiB/s  4.0 KiB/s  -      -
+    "
+  `);
+  expect(stderr).toBe("warning: n2 is not included: it is lost\n");
+  expect((await printed(serving, "--sort", "name", "--tasks")).stdout).toMatch(/shop_db .*shop_web .*shop_db\.1 /s);
+});
+
+test("top of one service shows its tasks and no others, also as JSON", async () => {
+  const serving = await shop();
+  expect((await printed(serving, "shop_web")).stdout.match(/^shop\S+/gm)).toEqual([
+    "shop_web",
+    "shop_web.1",
+    "shop_web.2",
+  ]);
+  expect(JSON.parse((await printed(serving, "--json")).stdout)).toEqual(await serving.client("GET /v1/usage"));
+  expect(JSON.parse((await printed(serving, "shop_db", "--json")).stdout)).toMatchObject({
+    tasks: [{ name: "shop_db.1" }],
+  });
+  expect(await new Harness({ client: serving.client }).run("top", "nobody")).toBe(EXIT.notFound);
+});
+
+test("on a terminal, top redraws its tables in place until Ctrl-C", async () => {
+  const { client, backend } = await shop();
+  const cli = new Harness({ client, isTerminal: true });
+  const ended = cli.run("top");
+  await until(() => cli.canInterrupt);
+  await client("POST /v1/services/{ref}/scale", { ref: "shop_db", body: { replicas: 3 } });
+  backend.run(20_000);
+  cli.elapse(2_000);
+  await until(() => cli.screen.includes("0.15"));
+  cli.interrupt();
+  expect(await ended).toBe(0);
+  expect(shownBy(cli.screen).match(/^shop\S+ +\S+/gm)).toEqual(["shop_db   0.15", "shop_web  0.10"]);
+});
+
+test("top in a cluster without nodes says how to add one", async () => {
+  expect((await printed(await serve())).stdout).toContain("davit node add");
+});
+
+test("the metrics have counters of nodes and tasks, and mark the nodes that are missing", async () => {
+  const { socketPath } = await shop();
+  const text = await (await fetch("http://davit/v1/metrics", { unix: socketPath })).text();
+  expect(text).toContain('davit_usage_scraped{node="n1"} 1\ndavit_usage_scraped{node="n2"} 0\n');
+  expect(text).toContain('davit_node_cpu_seconds_total{node="n1"} 505\n');
+  expect(text).toMatch(/^davit_task_memory_bytes\{service="shop_db",node="n1",task="shop_db.1",id="\w+"\} 33554432$/m);
+});

@@ -1,0 +1,61 @@
+// The history of usage: what was recorded comes back at its time, whatever gaps and clocks do, in a limited space.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import type { UsageView } from "../../../src/contract/usage.ts";
+import { emptyHistory, historyView, MAX_SERIES, record, WHOLE_CLUSTER } from "../../../src/core/usage/history.ts";
+
+const START = 30_000_000;
+const always = (): boolean => true;
+
+function usageOf(cpuCores: number, services: readonly string[] = ["web"]): UsageView {
+  const nodes = ["n1", "n2"].map((id) => ({ id, name: id, cpuCores: 1, cpus: 2, memoryTotalBytes: 0 }));
+  const used = services.map((id) => ({ id, name: id, cpuCores, requestsPerSecond: 7 }));
+  return { at: "", nodes, services: used, tasks: [], missing: [] };
+}
+
+test("each step has the mean of the minutes that were recorded in it, and null without any", () => {
+  const gap = fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 1_600 }));
+  const entries = fc.array(fc.tuple(gap, fc.nat(64)), { maxLength: 30 });
+  fc.assert(
+    fc.property(entries, fc.nat(200), fc.constantFrom(1, 3_600, 7_200, 7_201, 86_400), (given, later, seconds) => {
+      const history = emptyHistory();
+      let now = START;
+      const recorded = given.map(([minutes, value]) => {
+        // multiples of 60 have whole means
+        record(history, (now += minutes), usageOf(value * 60), always);
+        return { minute: now, value: value * 60 };
+      });
+      const { start, stepSeconds, cpuCores } = historyView(history, "web", now + later, seconds);
+      const stepOf = (minute: number): number => Math.floor((minute * 60 - Date.parse(start) / 1_000) / stepSeconds);
+      const means = Array.from({ length: Math.ceil(seconds / stepSeconds) }, (_, step) => {
+        const own = recorded.filter(({ minute }) => stepOf(minute) === step);
+        return own.length === 0 ? null : own.reduce((sum, { value }) => sum + value, 0) / own.length;
+      });
+      expect(cpuCores).toEqual(means);
+      expect([stepSeconds, stepOf(now + later)]).toEqual([seconds > 7_200 ? 300 : 60, means.length - 1]);
+    }),
+  );
+});
+
+test("after the clock was set back, recording goes on and earlier minutes keep their time", () => {
+  const history = emptyHistory();
+  for (const minute of [1, 2, 3, 4, 5]) record(history, START + minute, usageOf(minute), always);
+  record(history, START + 3, usageOf(9), always);
+  expect(historyView(history, "web", START + 5, 360).cpuCores).toEqual([null, 1, 2, 9, null, null]);
+});
+
+test("the whole cluster has the resources of its nodes and the requests of its services", () => {
+  const history = emptyHistory();
+  record(history, START, usageOf(0.25, ["web", "api"]), always);
+  expect(historyView(history, WHOLE_CLUSTER, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
+});
+
+test("the history stays under 10 MB with any number of services, and removed ones make room", () => {
+  const history = emptyHistory();
+  const names = Array.from({ length: MAX_SERIES + 100 }, (_, number) => `s${number}`);
+  record(history, START, usageOf(1, names), always);
+  expect([...history.series.values()].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(10e6);
+  record(history, START + 1, usageOf(1), (id) => !id.startsWith("s"));
+  expect([...history.series.keys()]).toEqual([WHOLE_CLUSTER, "n1", "n2", "web"]);
+});

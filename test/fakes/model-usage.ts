@@ -1,0 +1,60 @@
+// The real meter of usage over a model world, whose agents count a steady load for each running task.
+
+import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
+import { UsageMeter } from "../../src/coordinator/usage/usage-meter.ts";
+import type { Node } from "../../src/core/model/records.ts";
+import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
+import { type State, versionKey, type World } from "../../src/core/model/world.ts";
+import { emptyHistory } from "../../src/core/usage/history.ts";
+import type { Clock } from "../../src/ports/clock.ts";
+import { silentLog } from "./silent-log.ts";
+
+/** A task uses 0.05 cores, 32 MiB, and 1 and 4 KiB/s, a node ten times that. Each node routes 10 requests a second to a service, and 0.1 fail. */
+export function steadyReading(state: State, node: Node, bootMs: number): UsageReading {
+  const seconds = bootMs / 1_000;
+  const load = (times: number): Counters => ({
+    cpuSeconds: times * 0.05 * seconds,
+    memoryBytes: times * 32 * 2 ** 20,
+    receivedBytes: times * 1_024 * seconds,
+    sentBytes: times * 4_096 * seconds,
+  });
+  const running = [...state.task.values()].filter(
+    ({ id, nodeId }) => nodeId === node.id && state.taskStatus.get(id)?.state === "running",
+  );
+  const routed = [...state.service.values()].filter(
+    ({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress !== undefined,
+  );
+  return {
+    bootId: "boot",
+    bootMs,
+    node: load(10),
+    tasks: Object.fromEntries(running.map(({ id }) => [id, { ...load(1), containerId: id, ageMs: bootMs }])),
+    services: Object.fromEntries(routed.map(({ id }) => [id, { requests: 10 * seconds, errors: seconds / 10 }])),
+  };
+}
+
+export function historyInMemory(): HistoryFile {
+  let saved = emptyHistory();
+  return {
+    read: async () => structuredClone(saved),
+    write: async (history) => void (saved = structuredClone(history)),
+  };
+}
+
+/** The second between two readings passes on the nodes alone, so that measuring does not move the world of a test. */
+export function modelMeter(world: () => World, clock: Clock): UsageMeter {
+  let sleptMs = 0;
+  return new UsageMeter({
+    world,
+    clock: {
+      nowMs: () => clock.nowMs(),
+      bootMs: () => clock.bootMs(),
+      bootId: () => clock.bootId(),
+      after: (delayMs, run) => clock.after(delayMs, run),
+      sleep: async (delayMs) => void (sleptMs += delayMs),
+    },
+    ask: async (node) => steadyReading(world().state, node, clock.bootMs() + sleptMs),
+    file: historyInMemory(),
+    log: silentLog,
+  });
+}

@@ -1,0 +1,27 @@
+// Answers the coordinator's question for the counters of this node, its tasks and its ingress. Nothing is measured unless it asks.
+
+import { setImmediate, setTimeout } from "node:timers/promises";
+import type { TaskCounters, UsageReading } from "../../../src/core/model/usage-counters.ts";
+import { containerCounters, hostCounters } from "../host/usage.ts";
+import type { BulkContext } from "./context.ts";
+
+/** A proxy that hangs must not hide CPU and memory. */
+const PROXY_MS = 2_000;
+
+export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
+  const routed = await Promise.race([ingress.figures(), setTimeout(PROXY_MS, [], { ref: false })]);
+  const services = Object.fromEntries(
+    routed.map(({ serviceId, figures }) => [serviceId, { requests: figures.requests, errors: figures.answers["5"] }]),
+  );
+  const host = { bootId: core.clock.bootId(), bootMs: core.clock.bootMs(), node: hostCounters("") };
+  const tasks: Record<string, TaskCounters> = {};
+  for (const container of core.view.containers) {
+    const { id, labels, startedAtMs = 0 } = container;
+    const [taskId, counters] = [labels["davit.task"], containerCounters("", container)];
+    if (taskId === undefined || counters === undefined) continue;
+    tasks[taskId] = { ...counters, containerId: id, ageMs: core.clock.nowMs() - startedAtMs };
+    // heartbeats and DNS answers do not wait for a hundred containers
+    await setImmediate();
+  }
+  return { ...host, tasks, services };
+}
