@@ -15,8 +15,8 @@ import pinned from "./bun-runtimes.json" with { type: "json" };
 import { renderLicenses } from "./licenses.ts";
 
 const ROOT = join(import.meta.dirname, "..");
-/** The store's Worker is an entry point of its own: src/store/open.ts starts it by this path inside the binary. */
-const ENTRIES = ["src/main.ts", "workers/store/main.ts"];
+/** Workers are entry points of their own: they are started by these paths inside the binary. */
+const ENTRIES = ["src/main.ts", "workers/store/main.ts", "workers/agent/function/watchdog.ts"];
 const INPUT_FOLDERS = ["src", "workers", "migrations"];
 const INPUT_FILES = [
   "package.json",

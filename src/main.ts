@@ -1,4 +1,4 @@
-// Chooses the role: coordinator (up), agent, or command line. Everything heavy is imported only by the role that needs it.
+// Chooses the role: coordinator (up), agent, runtime of a function, or command line. Everything heavy is imported only by the role that needs it.
 
 import process from "node:process";
 
@@ -20,6 +20,10 @@ async function main(argv: readonly string[]): Promise<number> {
     case "agent": {
       const { runAgent } = await import("../workers/agent/main.ts");
       return await runAgent(argv.slice(1));
+    }
+    case "run-function": {
+      const { runFunction } = await import("../workers/agent/function/main.ts");
+      return await runFunction(argv.slice(1));
     }
     default: {
       const { runCli } = await import("./cli/main.ts");

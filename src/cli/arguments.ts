@@ -31,13 +31,13 @@ function ownWords(argv: readonly string[]): readonly string[] {
   return end === -1 ? argv : argv.slice(0, end);
 }
 
-/** --host can be anywhere before `--`. Throws `invalid_input` if it has no value. */
+/** --host can be anywhere before `--`, but after `function deploy` it is that command's own flag. Throws `invalid_input` if it has no value. */
 export function takeHost(argv: readonly string[]): {
   readonly host: string | undefined;
   readonly rest: readonly string[];
 } {
   const at = ownWords(argv).findIndex((word) => word === "--host" || word.startsWith("--host="));
-  if (at === -1) return { host: undefined, rest: argv };
+  if (at === -1 || (argv[0] === "function" && argv[1] === "deploy")) return { host: undefined, rest: argv };
   const isInline = argv[at] !== "--host";
   const host = isInline ? argv[at]?.slice("--host=".length) : argv[at + 1];
   if (host === undefined || host === "" || host.startsWith("--"))

@@ -17,6 +17,7 @@ import type { StackSpec } from "../core/model/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, note } from "./context.ts";
+import type { Bundled } from "./function/bundle.ts";
 
 export const COMPOSE_FLAGS = {
   file: {
@@ -119,7 +120,6 @@ export async function loadCompose(
     throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
       wayOut: `${STACK_NAME_RULE}, such as my-shop`,
     });
-  const { loadStack } = await import("../compose/load.ts");
   const outer = shellOf(context);
   const here = withEnvFiles(context, outer, flags.envFile, flags.projectDirectory ?? ".");
   const names = findFiles(context.cwd, flags.file, here.variables.values["COMPOSE_FILE"]);
@@ -143,14 +143,31 @@ export async function loadCompose(
     nextTick: await context.calendar(),
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
-  let loaded = loadStack(input);
+  const bundles = new Map<string, Bundled>();
+  let loaded = await loadWithBundles(context, input, bundles);
   // the size of a directory matters only for a new volume, so a problem with it is ignored if the volume exists
   if (findVolumes !== undefined && loaded.problems.some(({ folder }) => folder !== undefined))
-    loaded = loadStack({ ...input, hasVolume: await findVolumes() });
+    loaded = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
   return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
 }
 
-function countOf(problems: readonly unknown[]): string {
+/** The loader cannot wait for the bundler, so a first pass finds the files of functions. Their bundles are added to `bundles`. */
+export async function loadWithBundles(
+  { cwd }: CliContext,
+  input: LoadInput,
+  bundles: Map<string, Bundled>,
+): Promise<Loaded> {
+  const { loadStack } = await import("../compose/load.ts");
+  const missing = new Set<string>();
+  const bundle = (path: string): Bundled | undefined => bundles.get(path) ?? void missing.add(path);
+  const loaded = loadStack({ ...input, bundle });
+  if (missing.size === 0) return loaded;
+  const { bundleFunction } = await import("./function/bundle.ts");
+  for (const path of missing) bundles.set(path, await bundleFunction(path, cwd));
+  return loadStack({ ...input, bundle });
+}
+
+export function countOf(problems: readonly unknown[]): string {
   return `${problems.length} ${problems.length === 1 ? "problem" : "problems"}`;
 }
 
@@ -193,7 +210,7 @@ function readText(path: string, name: string): string {
   throw new DavitError("invalid_input", `cannot read ${name}: it ${found.fault}`, { wayOut });
 }
 
-function shellOf({ env }: CliContext): Variables {
+export function shellOf({ env }: CliContext): Variables {
   const values: Record<string, string> = {};
   for (const [name, value] of Object.entries(env)) if (value !== undefined) values[name] = value;
   return { values, origins: Object.fromEntries(Object.keys(values).map((name) => [name, "the shell"])) };

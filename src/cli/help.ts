@@ -25,11 +25,12 @@ export function renderHelp(
   const usage = isGroup ? `${words.join(" ")} COMMAND` : usageOf(words, target);
   const flags = isGroup ? [] : Object.entries(target.parameters.flags ?? {}).filter(([, flag]) => flag.hidden !== true);
   const aliases = isGroup ? {} : (target.parameters.aliases ?? {});
+  const others = common.filter(([row]) => !flags.some(([name]) => row.includes(`${flagName(name)} `)));
   return [
     `USAGE\n  ${usage}`,
     target.fullDescription ?? target.brief,
     ...(isGroup ? [section("COMMANDS", commandRows(target))] : [section("ARGUMENTS", argumentRows(target))]),
-    section("FLAGS", [...flags.map(([name, flag]) => flagRow(name, flag, aliases)), ...common]),
+    section("FLAGS", [...flags.map(([name, flag]) => flagRow(name, flag, aliases)), ...others]),
     flags.some(([, flag]) => valueOf(flag) === " TIME")
       ? "TIME is a number with a unit, such as 90s, 5m, 1h or 2d."
       : "",

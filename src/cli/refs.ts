@@ -49,7 +49,7 @@ export const serviceWishes = namesBy(async (client) =>
 );
 
 /** Returns no names if the coordinator does not answer, because completion must not print errors. */
-function namesBy(list: (client: DavitClient) => Promise<readonly string[]>): Propose {
+export function namesBy(list: (client: DavitClient) => Promise<readonly string[]>): Propose {
   return async function (this: CliContext) {
     const late = Promise.withResolvers<readonly string[]>();
     const cancel = this.after(PROPOSE_WITHIN_MS, () => late.resolve([]));

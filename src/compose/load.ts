@@ -18,7 +18,7 @@ import { writableSources } from "./spec/mounts.ts";
 import { readNetworks } from "./spec/networks.ts";
 import { warnOfOneShots } from "./spec/one-shot.ts";
 import { named, Reader } from "./spec/reader.ts";
-import { readService } from "./spec/service.ts";
+import { readService, type ServiceContext } from "./spec/service.ts";
 import { UnnamedVolumes } from "./spec/unnamed-volumes.ts";
 import { readVolumes } from "./spec/volumes.ts";
 import { Assembler, type Project, type SourceFile } from "./tree/assemble.ts";
@@ -26,6 +26,8 @@ import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { Growth, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, type Place, type Problem, written } from "./tree/node.ts";
+import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
+import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
 export type LoadInput = {
   /** In the order of -f: later ones win. */
@@ -43,6 +45,8 @@ export type LoadInput = {
   readonly nextTick: NextTick;
   /** Folders by their paths from the project's directory; absent: no stack has a volume for any. */
   readonly hasVolume?: HasVolume;
+  /** The code of functions; absent: a function is a problem. */
+  readonly bundle?: FindBundle;
 };
 
 export type Loaded = {
@@ -118,34 +122,29 @@ function readStack(
   const unnamedVolumes = new UnnamedVolumes({ reader, stack: name, hash, names });
   const all = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
   const envChars = { left: MAX_ENV_CHARS };
-  const specs = chosen.map(([key, map]) =>
-    readService(
-      {
-        ...files,
-        keys: KNOWN_KEYS,
-        stack: name,
-        configs,
-        secrets,
-        localMounts,
-        unnamedVolumes,
-        envChars,
-        nextTick: input.nextTick,
-        volumes,
-        networkName: (network) => networks.get(network)?.name,
-        networkKeys: () => networks.keys(),
-        serviceName: (service) => (all.has(service) ? `${name}_${service}` : service),
-      },
-      key,
-      map,
-    ),
-  );
+  const context: ServiceContext = {
+    ...files,
+    keys: KNOWN_KEYS,
+    stack: name,
+    configs,
+    secrets,
+    localMounts,
+    unnamedVolumes,
+    envChars,
+    nextTick: input.nextTick,
+    volumes,
+    networkName: (network) => networks.get(network)?.name,
+    networkKeys: () => networks.keys(),
+    serviceName: (service) => (all.has(service) ? `${name}_${service}` : service),
+  };
+  const specs = chosen.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
   const links = readLinks(reader, chosen, all);
   const services = withDependencies(specs, chosen, readDependencies(reader, chosen, all, links), links);
   if (reader.problems.length === 0) warnOfOneShots(reader, chosen, services);
   const others = declared.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   return {
     name,
-    services,
+    services: withFunctions({ ...context, bundle: input.bundle }, services, chosen),
     volumes: [...others, ...localMounts.volumes, ...unnamedVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.used.length === 0 ? {} : { configs: configs.used }),

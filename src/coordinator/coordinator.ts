@@ -19,6 +19,7 @@ import { secretOf } from "./documents/secret-values.ts";
 import { configOf, WorkDocuments } from "./documents/work-documents.ts";
 import type { Trust } from "./keys/trust.ts";
 import { ControlLoop } from "./loops/control-loop.ts";
+import { watchFunctionRuntime } from "./loops/function-runtime.ts";
 import { ScaleLoop } from "./loops/scale-loop.ts";
 import { SpreadLoop } from "./loops/spread-loop.ts";
 import { LeavingNodes } from "./nodes/leaving-nodes.ts";
@@ -134,6 +135,7 @@ export class Coordinator {
     this.#loop.wake();
     this.#scale.wake();
     this.#spread.start();
+    watchFunctionRuntime(this.#input);
   }
 
   /** Stops in order: tells the nodes, so that they do not treat the coordinator as lost. */

@@ -7,6 +7,7 @@ import { claims } from "./claims.ts";
 import { configMaps } from "./configs.ts";
 import { contextOf, type ServiceContext, type StackContext } from "./context.ts";
 import { environmentOf } from "./environment.ts";
+import { noteFunction, withoutBundles } from "./functions.ts";
 import { checkRoutes, ingressOf, noteRoutes, routesTo } from "./ingress.ts";
 import { compact, type Exported, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
 import { podMountsOf } from "./mounts.ts";
@@ -37,7 +38,7 @@ const WITHOUT_NAMESPACE: ReadonlySet<string> = new Set(["PersistentVolume", "Pri
 /** Throws `invalid_input` for options that speak of what the stack does not have. */
 export function exportStack(stack: StackSpec, options: ExportOptions): Exported {
   const notes: Note[] = [];
-  const context = contextOf(stack, options, notes);
+  const context = contextOf(withoutBundles(stack), options, notes);
   checkRoutes(options, context.services);
   checkSecretEnv(stack, options);
   const exposures = new Map<ServiceContext, Exposure>(
@@ -61,6 +62,7 @@ function manifestsOf(
 ): readonly Manifest[] {
   const { inside, published } = exposure ?? { inside: [], published: [] };
   const waits = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
+  noteFunction(service);
   noteRoutes(service);
   if (waits.length > 0)
     service.note(

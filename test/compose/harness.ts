@@ -40,6 +40,7 @@ export function load(texts: string | readonly string[], options: Options = {}): 
     read: diskOf(options.files ?? {}),
     hash: sha256,
     nextTick,
+    bundle: (path) => ({ files: new Map([["source", Buffer.from(path)]]), problems: [], warnings: [] }),
     ...(options.name === undefined ? {} : { name: options.name }),
     hasVolume: (_stack, folder) => options.known?.includes(folder) === true,
   });

@@ -4,6 +4,7 @@
 import { chmodSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { createVerifier } from "../../src/auth/verifier.ts";
+import { runtimeName } from "../../src/core/model/function.ts";
 import { DavitError, reasonOf } from "../../src/core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
@@ -18,6 +19,7 @@ import { AgentCore } from "./agent-core.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
+import { FunctionEngine } from "./engine/function-engine.ts";
 import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
@@ -130,12 +132,14 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await claimState(disk, config, log);
-  const engine = new DockerEngine(paths.engineSocket);
+  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost);
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
   const fixed = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
-  const facts = new NodeFactsReader(engine, fixed, () => ownPorts(core));
+  const facts = new NodeFactsReader(engine, { ...fixed, functionRuntime: runtimeName(Bun.version) }, () =>
+    ownPorts(core),
+  );
   const conntrack = new Conntrack(runOnHost);
   const { parts, ingress } = createParts(paths, engine);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);

@@ -8,6 +8,7 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../compose-files.ts";
 import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { checkKnowsFunctions } from "../function/find.ts";
 import { manyRefs, oneRef, stackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { sayTasks } from "../render/tasks.ts";
@@ -59,12 +60,14 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
   },
 });
 
-async function deployStack(
+/** Shows the plan, applies it, and waits. */
+export async function deployStack(
   context: CliContext,
   { stack, merged }: { readonly stack: StackSpec; readonly merged: MapNode },
-  flags: DeployFlags,
+  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json">,
 ): Promise<void> {
   const client = await context.client();
+  await checkKnowsFunctions(client, stack);
   const before = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await checkActive(context, stack, merged, before.length > 0);
   const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body: stack, dryRun: flags.dryRun }).catch(

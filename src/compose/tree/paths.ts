@@ -57,6 +57,9 @@ export function rebaseService(node: ComposeNode, from: string, to: string): Comp
   set("env_file", (value) => eachItem(value, (item) => (item.kind === "map" ? atKey(item, "path", move) : move(item))));
   set("label_file", (value) => eachItem(value, move));
   set("volumes", (value) => eachItem(value, (item) => rebaseMount(item, move)));
+  set("x-davit", (own) =>
+    atKey(own, "function", (value) => (value.kind === "map" ? atKey(value, "file", move) : move(value))),
+  );
   set("build", (value) => (value.kind === "map" ? atKey(value, "context", move) : move(value)));
   return map;
 }

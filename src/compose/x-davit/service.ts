@@ -17,6 +17,7 @@ import { type KeyTable, under, v } from "../keys/row.ts";
 import { durationOf } from "../spec/fields.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+import { FUNCTION_KEYS } from "./function.ts";
 import { HEALTH_KEYS } from "./health.ts";
 import { INGRESS_KEYS } from "./ingress.ts";
 import { JOB_KEYS } from "./job.ts";
@@ -62,6 +63,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   ...UPDATE_KEYS,
   ...JOB_KEYS,
+  ...FUNCTION_KEYS,
   [`${PATTERN}.balance`]: v("davit", "random (default); client: the same client always reaches the same task", {
     reach: ["balance", readBalance],
   }),

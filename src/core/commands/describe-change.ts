@@ -2,6 +2,7 @@
 // out, because they may be secret. Pure.
 
 import { spanOf } from "../facts/rollouts.ts";
+import { BUNDLE_FOLDER } from "../model/function.ts";
 import { isSame } from "../model/canonical.ts";
 import { shortReference } from "../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../model/ingress.ts";
@@ -139,7 +140,8 @@ function mounts(before: unknown, after: unknown): string {
     if (was?.kind === "config" && is?.kind === "config") told.push(`config ${is.name} changed`);
     else if (was?.kind === "secret" && is?.kind === "secret" && was.value !== is.value)
       told.push(`secret ${is.secret} changed`);
-    else if (was?.kind === "folder" && is?.kind === "folder") told.push(`folder ${is.name} changed`);
+    else if (was?.kind === "folder" && is?.kind === "folder")
+      told.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${is.name} changed`);
     else named.push(`${was === undefined ? "+" : is === undefined ? "-" : "~"}${target}`);
   }
   if (told.length === 0 && named.length === 0) return "order of mounts";

@@ -174,7 +174,7 @@ export function goBack(
 }
 
 /** The service without what belongs to its last change only. */
-function withoutLastChange({
+export function withoutLastChange({
   asked: _asked,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,

@@ -42,6 +42,8 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh on every node; absent is DEFAULT_MESH_PORT. Cannot change later. */
   readonly meshPort?: number;
+  /** The runtimes for functions that the nodes had when they were last compared, sorted. */
+  readonly functionRuntimes?: readonly string[];
   /** Both clocks of the coordinator's machine when they were compared first in its boot, and after each step of the wall clock since. */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
 };
@@ -266,6 +268,7 @@ export type NodeStatus = {
   readonly agentVersion: string;
   /** What its agent knows (PROTOCOL_VERSION of its build); absent is 1. */
   readonly protocol?: number;
+  readonly functionRuntime?: string;
   readonly engineVersion: string;
   readonly engineLabels: Labels;
   readonly platform: { readonly os: string; readonly arch: string };

@@ -2,6 +2,7 @@
 // left to do, and finally nothing. Deterministic: services and slots are processed in a fixed order, and ties are resolved by id. Pure.
 
 import { isBeside } from "../facts/rollouts.ts";
+import { isFunction } from "../model/function.ts";
 import { asId, type IdSource, type NodeId, type ServiceId } from "../model/ids.ts";
 import type { NextTick } from "../model/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
@@ -198,7 +199,8 @@ function versionBeside({ rollout, versionOf }: ServiceSnapshot): ServiceVersion 
 }
 
 /** Stops tasks in slots beyond the number of replicas, and on nodes that are no longer eligible for their version. */
-function endExtras(builder: PlanBuilder, { service, tasks }: ServiceSnapshot, { wanted, old }: Slots): void {
+function endExtras(builder: PlanBuilder, snapshot: ServiceSnapshot, { wanted, old }: Slots): void {
+  const { service, tasks } = snapshot;
   const keysOf = (slots: readonly Slot[]) => new Set<string | number>(slots.map((slot) => slot.onlyNode ?? slot.slot));
   const [kept, keptOfOld] = [keysOf(wanted), keysOf(old)];
   const keyOf = ({ record }: EvaluatedTask): string | number | undefined =>
@@ -208,8 +210,15 @@ function endExtras(builder: PlanBuilder, { service, tasks }: ServiceSnapshot, { 
   pruneHistory(
     builder,
     extras.filter(({ hasEnded }) => hasEnded),
-    0,
+    keptWhileAsleep(snapshot),
   );
+}
+
+/** A sleeping function keeps its last ended tasks: so their logs can be read, and their nodes have the bundle for the next request. */
+function keptWhileAsleep({ service: { asleep, mode, version }, versionOf }: ServiceSnapshot): number {
+  if (asleep === undefined || mode.kind !== "replicated") return 0;
+  const container = versionOf(version)?.spec.template.container;
+  return container !== undefined && isFunction(container) ? mode.replicas - asleep : 0;
 }
 
 function whyExtra(view: ClusterView, service: Service, { record }: EvaluatedTask): string {

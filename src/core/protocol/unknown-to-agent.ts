@@ -2,6 +2,7 @@
 // cluster works while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/words.ts";
+import { isFunction } from "../model/function.ts";
 import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
@@ -15,11 +16,14 @@ export const FOLDERS = 2;
 
 const SECRETS = 2;
 
+export const FUNCTIONS = 4;
+
 /** Tasks that are prepared and not started yet. An older agent would start them beside the tasks that they replace. */
 export const PREPARATION = 3;
 
 /** One function for each thing that a template can ask for and that not every agent knows. */
 const NEEDS: readonly ((template: TaskTemplate) => Need | undefined)[] = [
+  ({ container }) => (isFunction(container) ? { protocol: FUNCTIONS, what: "functions" } : undefined),
   ({ health: { probe } }) => {
     // data of a newer davit may have kinds that this one does not know either
     const protocol = probeSince(probe.kind) ?? Infinity;

@@ -1,6 +1,7 @@
 // Which TCP ports a task must listen on before it gets connections, where no health check says so. Pure.
 
 import type { AwaitedPorts } from "../model/work.ts";
+import { FUNCTION_PORT, isFunction } from "../model/function.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 
 /** Undefined where the settle time decides: a user has set it, or nobody is led to the task. */
@@ -17,7 +18,8 @@ export function awaitedPorts({
   if (isChecked || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
     return undefined;
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
-  const called = ascending([...published, ...ingress.map(({ port }) => port)]);
+  const own = isFunction(container) ? [FUNCTION_PORT] : [];
+  const called = ascending([...own, ...published, ...ingress.map(({ port }) => port)]);
   return { called, declared: ascending(scale?.ports ?? exposed).filter((port) => !called.includes(port)) };
 }
 

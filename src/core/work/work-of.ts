@@ -2,8 +2,10 @@
 
 import { mountedName } from "../facts/replica-volumes.ts";
 import { ownLeaseMs } from "../facts/tasks.ts";
+import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
+import { runKey } from "../model/job.ts";
 import { LEASE_MS } from "../model/lease.ts";
 import type { HeldIds, Node, Task } from "../model/records.ts";
 import {
@@ -49,6 +51,7 @@ export function taskWork(state: State, task: Task): TaskWork {
   );
   const { spec } = version;
   const { template } = spec;
+  const container = withDueTime(state, task, spec, withResources(template, task.generic ?? {}));
   const awaits = awaitedPorts(spec);
   return {
     kind: "task",
@@ -62,7 +65,7 @@ export function taskWork(state: State, task: Task): TaskWork {
     desired: task.desired,
     ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
-    container: withOwnVolumes(filled(state, task, spec.name, withResources(template, task.generic ?? {})), task.slot),
+    container: withOwnVolumes(filled(state, task, spec.name, container), task.slot),
     resources: template.resources,
     health: template.health,
     ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
@@ -76,6 +79,14 @@ export function taskWork(state: State, task: Task): TaskWork {
     hostPorts: bindablePorts(task.hostPorts),
     volumes: volumesOf(state, task.nodeId, task.slot, template),
   };
+}
+
+/** Tells the runtime of a function to call `scheduled`, and for which time. */
+function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
+  if (job === undefined || !isFunction(container)) return container;
+  const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;
+  const told = { [RUNTIME_VARIABLES.dueAtMs]: String(dueAtMs), [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "" };
+  return { ...container, env: { ...container.env, ...told } };
 }
 
 /** Names the replica's own volumes, so that agents need not know of them. */

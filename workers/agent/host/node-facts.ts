@@ -8,7 +8,7 @@ import { ListenerReader, listeningPorts } from "./listening.ts";
 
 export class NodeFactsReader {
   readonly #engine: ContainerEngine;
-  readonly #fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey">;
+  readonly #fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
   readonly #ownPorts: () => ReadonlySet<string>;
   readonly #listeners = new ListenerReader();
   #info: EngineInfo | undefined;
@@ -16,7 +16,7 @@ export class NodeFactsReader {
   /** `fixed`: what holds for as long as this agent runs; `ownPorts`: host ports ("8080/tcp") of davit's own running containers. */
   constructor(
     engine: ContainerEngine,
-    fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey">,
+    fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
     ownPorts: () => ReadonlySet<string>,
   ) {
     this.#engine = engine;

@@ -2,7 +2,10 @@
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { isFunction } from "../../../src/core/model/function.ts";
+import type { TaskWork } from "../../../src/core/model/work.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
+import { exitReason } from "../plan/reasons.ts";
 import { attemptOf } from "../plan/types.ts";
 import type { SeenContainer } from "../plan/types.ts";
 import type { BulkContext } from "./context.ts";
@@ -37,6 +40,11 @@ export async function sendLogs(
     ...(tail === undefined ? {} : { tail }),
     ...(since === undefined ? {} : { sinceMs: since }),
   };
+  // a function is stopped when it hangs or runs out of memory, and the attempt before says so
+  if (container !== undefined && wanted === undefined && functionOf(context, taskId) !== undefined) {
+    const before = containerOf(context, taskId, attemptOf(container) - 1);
+    if (before !== undefined) await streamOne(context, before, { ...options, follow: false }, response, reading);
+  }
   let seen = 0;
   while (!reading.aborted) {
     if (container !== undefined) {
@@ -79,7 +87,26 @@ async function streamOne(
       attempt,
     );
   }
-  await write(response, lines.end(), attempt);
+  await write(response, [...lines.end(), ...(await killedLine(context, container, options.sinceMs))], attempt);
+}
+
+/** A function that the kernel killed could not write why it ended. */
+async function killedLine(
+  context: BulkContext,
+  { id, labels }: SeenContainer,
+  sinceMs = 0,
+): Promise<readonly LogLine[]> {
+  const work = functionOf(context, labels["davit.task"]);
+  if (work === undefined) return [];
+  const ended = await context.engine.inspectContainer(id).catch(() => undefined);
+  if (ended?.oomKilled !== true || ended.finishedAtMs === undefined || ended.finishedAtMs <= sinceMs) return [];
+  return [
+    { stream: "stderr", at: new Date(ended.finishedAtMs).toISOString(), text: `davit: ${exitReason(ended, work)}` },
+  ];
+}
+
+function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
+  return [...core.held.tasks.values()].find((work) => work.taskId === taskId && isFunction(work.container));
 }
 
 async function write(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {

@@ -1,0 +1,114 @@
+// Bundles a source file with all that it imports, with the bundler that is part of the binary. The function does not run on this machine for that.
+
+import { realpathSync } from "node:fs";
+import { basename, dirname, relative, resolve } from "node:path";
+import { textOfFile } from "../../compose/tree/disk.ts";
+import type { Bundle, BundleMessage } from "../../compose/x-davit/function.ts";
+import { BUNDLE_FOLDER, BUNDLE_MAIN, MAX_BUNDLE_BYTES, PACKED } from "../../core/model/function.ts";
+import { readDiskFile } from "../compose-disk.ts";
+import { portable, type SourceMap } from "./portable.ts";
+
+/** `sources`: absolute paths of the files that were read, as far as they are known. */
+export type Bundled = Bundle & { readonly sources: readonly string[] };
+
+/** `path` is absolute. Messages name files relative to `cwd`. Never rejects for what a file holds. */
+export async function bundleFunction(path: string, cwd: string): Promise<Bundled> {
+  const refused = (fault: string, sources = [path]): Bundled => {
+    return {
+      files: new Map(),
+      problems: [{ message: `${relative(cwd, path) || "."} ${fault}` }],
+      warnings: [],
+      sources,
+    };
+  };
+  const fault = faultOfSource(path);
+  if (fault !== undefined) return refused(fault);
+  const entry = realpathSync(path);
+  const built = await build(entry);
+  const { success, logs, metafile } = built;
+  const said = (level: string): readonly BundleMessage[] =>
+    logs.filter((log) => log.level === level).map((log) => messageOf(log, cwd));
+  const inputs = Object.keys(metafile?.inputs ?? {});
+  const sources = [
+    entry,
+    ...[...inputs, ...logs.flatMap(({ position }) => position?.file ?? [])].map((name) => resolve(name)),
+  ];
+  if (!success) return { files: new Map(), problems: said("error"), warnings: [], sources };
+  if (!Object.values(metafile?.outputs ?? {}).some(({ exports }) => exports.includes("default")))
+    return refused(
+      'has no default export: write export default { fetch: (request) => new Response("hello") }',
+      sources,
+    );
+  const native = inputs.find((name) => name.endsWith(".node"));
+  if (native !== undefined)
+    return refused(`needs the native addon ${basename(native)}: use a package without one, or an image`, sources);
+  const { files, map } = await filesOf(built, dirname(entry));
+  const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
+  if (bytes > MAX_BUNDLE_BYTES)
+    return refused(
+      `has ${mib(bytes)} with what it imports, and the maximum is ${mib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
+      sources,
+    );
+  const packed = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(
+    ([name, content]) => [`${name}${PACKED}`, Bun.zstdCompressSync(content)] as const,
+  );
+  return { files: new Map(packed), problems: [], warnings: said("warning"), sources };
+}
+
+function faultOfSource(path: string): string | undefined {
+  const content = readDiskFile(path);
+  const read = textOfFile(content);
+  if ("fault" in read && content.kind !== "large") return read.fault;
+  return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
+}
+
+/** Nothing is minified: programs and stack traces use the names of classes and functions. */
+function build(entry: string): Promise<Bun.BuildOutput> {
+  return Bun.build({
+    entrypoints: [entry],
+    target: "bun",
+    format: "esm",
+    sourcemap: "external",
+    // the bundler would write this machine's values into the code
+    define: {
+      "process.env.NODE_ENV": '"production"',
+      __dirname: `"${BUNDLE_FOLDER}"`,
+      __filename: `"${BUNDLE_FOLDER}/${BUNDLE_MAIN}"`,
+    },
+    jsx: { development: false },
+    metafile: true,
+    throw: false,
+  });
+}
+
+async function filesOf(
+  { outputs, metafile }: Bun.BuildOutput,
+  folder: string,
+): Promise<{ readonly files: ReadonlyMap<string, Uint8Array>; readonly map: string }> {
+  const main = outputs.find(({ kind }) => kind === "entry-point");
+  const written = (await outputs.find(({ kind }) => kind === "sourcemap")?.json()) as SourceMap;
+  const { code, map } = await portable(
+    (await main?.text()) ?? "",
+    written,
+    Object.keys(metafile?.inputs ?? {}),
+    folder,
+  );
+  const files = new Map<string, Uint8Array>([[BUNDLE_MAIN, Buffer.from(code)]]);
+  for (const output of outputs)
+    if (output !== main && output.kind !== "sourcemap")
+      files.set(basename(output.path), new Uint8Array(await output.arrayBuffer()));
+  return { files, map };
+}
+
+function messageOf({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {
+  const message = text.replace(
+    'Maybe you need to "bun install"?',
+    "Install the package first, for example with npm install",
+  );
+  if (position === null) return { message };
+  return { at: { file: relative(cwd, resolve(position.file)), line: position.line, column: position.column }, message };
+}
+
+function mib(bytes: number): string {
+  return `${Math.ceil((bytes / 1_048_576) * 10) / 10} MiB`;
+}

@@ -1,0 +1,154 @@
+// davit function dev: runs a function on this machine, with the bundler and the runtime that the cluster uses, and starts it again when one of
+// its files changes. While the sources have an error, the last good version keeps running.
+
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { DavitError } from "../../core/model/errors.ts";
+import { RUNTIME_ROLE, RUNTIME_VARIABLES } from "../../core/model/function.ts";
+import { type CliContext, note, pause } from "../context.ts";
+import { EXIT } from "../exit-codes.ts";
+import { renderError } from "../render/error.ts";
+import type { Bundled } from "./bundle.ts";
+import { type FunctionSource, loadFunction } from "./load.ts";
+
+/** Files are polled: that works with every editor's way to save, and on shared folders. */
+const LOOK_MS = 150;
+
+type Variables = Readonly<Record<string, string>>;
+type Version = { readonly files: Bundled["files"]; readonly env: Variables };
+
+export async function develop(
+  context: CliContext,
+  source: FunctionSource,
+  port: number,
+  isScheduled: boolean,
+): Promise<void> {
+  const local = new LocalFunction(context, source);
+  const stop = new AbortController();
+  const release = context.onInterrupt(() => stop.abort());
+  try {
+    const version = await local.load();
+    if (isScheduled) {
+      const child = await local.start(version, { [RUNTIME_VARIABLES.dueAtMs]: String(context.nowMs()) });
+      stop.signal.addEventListener("abort", () => child.kill("SIGKILL"));
+      if ((await child.exited) !== 0) context.process.exitCode = EXIT.failed;
+      return;
+    }
+    const settings = { [RUNTIME_VARIABLES.localPort]: String(freePort(port)) };
+    await local.start(version, settings);
+    while (!stop.signal.aborted) {
+      await local.reloadIfChanged(settings);
+      await pause(context, LOOK_MS);
+    }
+  } finally {
+    release();
+    await local.close();
+  }
+}
+
+/** The port itself, or for 0 any free one. */
+function freePort(wanted: number): number {
+  try {
+    const listener = Bun.listen({
+      hostname: "127.0.0.1",
+      port: wanted,
+      exclusive: true,
+      socket: { data: () => undefined },
+    });
+    const { port } = listener;
+    listener.stop(true);
+    return port;
+  } catch (cause) {
+    throw new DavitError("conflict", `cannot listen on port ${wanted}: it is in use, or needs root`, {
+      wayOut: "choose another one with --port",
+      cause,
+    });
+  }
+}
+
+class LocalFunction {
+  readonly #context: CliContext;
+  readonly #source: FunctionSource;
+  readonly #scratch = mkdtempSync(join(tmpdir(), "davit-function-"));
+  /** When each watched path was last changed. */
+  readonly #stamps = new Map<string, number | undefined>();
+  #child: Bun.Subprocess | undefined;
+  #running: Version | undefined;
+  #lastError = "";
+
+  constructor(context: CliContext, source: FunctionSource) {
+    this.#context = context;
+    this.#source = source;
+  }
+
+  async load(): Promise<Version> {
+    const { path, flags } = this.#source;
+    const bundles = new Map<string, Bundled>();
+    for (const file of [path, ...this.#stamps.keys()]) this.#stamps.set(file, stampOf(file));
+    try {
+      const { stack } = await loadFunction(this.#context, this.#source, bundles);
+      return { files: bundles.get(path)?.files ?? new Map(), env: stack.services[0]?.template.container.env ?? {} };
+    } finally {
+      const sources = bundles.get(path)?.sources ?? [];
+      const envFiles = (flags.envFile ?? []).map((file) => resolve(this.#context.cwd, file));
+      const own = sources.filter((file) => !file.includes("/node_modules/"));
+      // folders change when a missing file or package appears
+      const packages = [this.#context.cwd, dirname(path)].map((folder) => join(folder, "node_modules"));
+      for (const file of [...own, ...own.map(dirname), ...packages, ...envFiles])
+        if (!this.#stamps.has(file)) this.#stamps.set(file, stampOf(file));
+    }
+  }
+
+  async reloadIfChanged(settings: Variables): Promise<void> {
+    if (this.#child !== undefined && (this.#child.exitCode ?? this.#child.signalCode) !== null) {
+      note(this.#context, "the function has ended; save one of its files to start it again");
+      await this.#stop();
+    }
+    if ([...this.#stamps].every(([file, stamp]) => stampOf(file) === stamp)) return;
+    try {
+      const version = await this.load();
+      if (this.#lastError !== "" || !Bun.deepEquals(version, this.#running)) await this.start(version, settings);
+      this.#lastError = "";
+    } catch (error) {
+      const text = renderError(error, false);
+      if (text !== this.#lastError) note(this.#context, text);
+      this.#lastError = text;
+    }
+  }
+
+  /** As in the cluster, the function gets the given variables only, and none of the shell. */
+  async start(version: Version, settings: Variables): Promise<Bun.Subprocess> {
+    await this.#stop();
+    const folder = join(this.#scratch, "bundle");
+    rmSync(folder, { recursive: true, force: true });
+    mkdirSync(folder);
+    for (const [name, bytes] of version.files) writeFileSync(join(folder, name), bytes);
+    const davit = Bun.main.includes("/$bunfs/") ? [process.execPath] : [process.execPath, Bun.main];
+    this.#running = version;
+    this.#child = Bun.spawn([...davit, RUNTIME_ROLE, folder], {
+      cwd: folder,
+      env: { ...version.env, ...settings, TMPDIR: folder },
+      stdio: ["ignore", "inherit", "inherit"],
+      ipc: (port: unknown) =>
+        note(this.#context, `listening on http://127.0.0.1:${Number(port)}; changes reload it, Ctrl-C stops it`),
+    });
+    return this.#child;
+  }
+
+  async close(): Promise<void> {
+    await this.#stop();
+    rmSync(this.#scratch, { recursive: true, force: true });
+  }
+
+  async #stop(): Promise<void> {
+    this.#child?.kill("SIGKILL");
+    await this.#child?.exited;
+    this.#child = undefined;
+    this.#running = undefined;
+  }
+}
+
+function stampOf(path: string): number | undefined {
+  return statSync(path, { throwIfNoEntry: false })?.ctimeMs;
+}

@@ -1,0 +1,59 @@
+// Finds the functions among the services, each with the job of its schedule and its addresses.
+
+import type { DavitClient } from "../../client/types.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
+import { FUNCTIONS } from "../../core/protocol/unknown-to-agent.ts";
+import { stackOf } from "./flags.ts";
+
+export type FunctionView = {
+  /** As given to `davit function deploy`; for a function of a Compose file, the full name of its service. */
+  readonly name: string;
+  readonly service: ServiceView;
+  readonly job?: ServiceView;
+  readonly urls: readonly string[];
+};
+
+export async function listFunctions(client: DavitClient): Promise<readonly FunctionView[]> {
+  const [services, routes] = await Promise.all([client("GET /v1/services"), client("GET /v1/ingress")]);
+  const all = services.filter(isFunction);
+  const views = all.map((service): FunctionView => {
+    const key = service.name.slice(`${service.stack}_`.length);
+    const job = all.find(({ name, mode }) => name === `${service.name}${SCHEDULED_SUFFIX}` && isJobMode(mode));
+    const urls = routes
+      .filter((route) => route.service === service.name)
+      .map(({ tls, host, path }) => `${tls === "off" ? "http" : "https"}://${host}${path}`);
+    return {
+      name: service.stack === stackOf(key) ? key : service.name,
+      service,
+      ...(job === undefined ? {} : { job }),
+      urls,
+    };
+  });
+  return views.filter(({ service }) => !views.some(({ job }) => job === service));
+}
+
+/** An older coordinator would take a function for an image, and let the nodes look for it in a registry. */
+export async function checkKnowsFunctions(client: DavitClient, { name, services }: StackSpec): Promise<void> {
+  if (!services.some(({ template }) => isFunction(template.container))) return;
+  const { protocol } = await client("GET /v1/version");
+  if (protocol >= FUNCTIONS) return;
+  throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {
+    wayOut: "run davit upgrade",
+  });
+}
+
+/** Throws `not_found`. */
+export function named(functions: readonly FunctionView[], ref: string): FunctionView {
+  const found = functions.find(({ name, service }) => name === ref || service.name === ref);
+  if (found !== undefined) return found;
+  throw new DavitError("not_found", `there is no function '${ref}'`, {
+    wayOut: "list the functions: davit function ls",
+  });
+}
+
+export function servicesOf({ service, job }: FunctionView): readonly ServiceView[] {
+  return job === undefined ? [service] : [service, job];
+}

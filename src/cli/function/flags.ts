@@ -1,0 +1,133 @@
+// The flags of `davit function deploy` as a Compose file, so that one loader checks both ways to describe a function. Pure.
+
+import { basename, dirname, extname } from "node:path";
+import type { Problem } from "../../compose/tree/node.ts";
+import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
+import { FUNCTION_PORT } from "../../core/model/function.ts";
+
+const one = (placeholder: string, brief: string) =>
+  ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
+const many = (placeholder: string, brief: string) => ({ ...one(placeholder, brief), variadic: true }) as const;
+
+/** Flags that `davit function dev` has too. */
+export const RUN_FLAGS = {
+  env: many("NAME=VALUE", "set an environment variable"),
+  envFile: many("FILE", "read environment variables from this file"),
+  requestTimeout: one("TIME", "answer with status 504 if the function takes longer (default: 30s)"),
+} as const;
+
+export const FUNCTION_FLAGS = {
+  host: many("NAME", "serve it over HTTPS under this host name, such as hello.example.org or example.org/hello"),
+  name: one("NAME", "the function's name (default: that of the file; for index.ts that of the project's directory)"),
+  publish: one("PORT", "serve it over HTTP on this port of every node"),
+  ...RUN_FLAGS,
+  secret: many("NAME=SECRET", "set an environment variable to a secret of davit secret create"),
+  network: many("NAME", "join this network, such as shop_default, to call its services and be called by them"),
+  replicas: one("NUMBER", "how many tasks run (default: 1)"),
+  idle: one("TIME", "stop all tasks after this time without connections; the next request starts them"),
+  memory: one("SIZE", "memory limit of each task (default: 256m)"),
+  cpus: one("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
+  schedule: one("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
+  timezone: one("ZONE", "time zone of the schedule, such as Europe/Berlin (default: UTC)"),
+} as const;
+
+export type FunctionFlags = {
+  readonly [Name in keyof typeof FUNCTION_FLAGS]?: (typeof FUNCTION_FLAGS)[Name] extends { readonly variadic: true }
+    ? readonly string[]
+    : string;
+};
+
+/** What the Compose file is called in the loader's messages. */
+export const FLAGS_FILE = "flags";
+/** The name stands twice in that of the function's job, which may have 63 characters. */
+const NAME = /^(?!x-)[a-z0-9][a-z0-9-]{0,23}$/;
+
+/** The flag for each key of the service. */
+const FLAG_OF: Readonly<Record<string, string>> = {
+  "x-davit.ingress": "--host",
+  ports: "--publish",
+  environment: "--env",
+  env_file: "--env-file",
+  "x-davit.function.timeout": "--request-timeout",
+  "x-davit.secret_env": "--secret",
+  networks: "--network",
+  scale: "--replicas",
+  "x-davit.scale": "--idle",
+  mem_limit: "--memory",
+  cpus: "--cpus",
+  "x-davit.schedule": "--schedule",
+};
+
+/** Each function has a stack of its own. The prefix keeps it from replacing a Compose project of the same name. */
+export function stackOf(name: string): string {
+  return `fn-${name}`;
+}
+
+/** `path` is absolute. Throws `invalid_input`. */
+export function nameOf(path: string, given: string | undefined): string {
+  const file = basename(path, extname(path));
+  const usual = ["index", "main"].includes(file) ? basename(dirname(path).replace(/\/src$/, "")) : file;
+  const name = given ?? usual.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
+  if (NAME.test(name)) return name;
+  throw new DavitError("invalid_input", `'${name}' is not a valid name of a function`, {
+    wayOut: "set one with --name: at most 24 lower-case letters, digits and -, not starting with - or x-",
+  });
+}
+
+/** Throws `invalid_input` for flags that the loader would not understand. */
+export function composeOf(name: string, path: string, flags: FunctionFlags): string {
+  const { schedule: cron, timezone, idle, publish, network = [] } = flags;
+  if (timezone !== undefined && cron === undefined)
+    throw new DavitError("invalid_input", "--timezone needs --schedule");
+  const secrets = (flags.secret ?? []).map(secretOf);
+  const external = (names: readonly string[]): object =>
+    Object.fromEntries(names.map((each) => [each, { external: true }]));
+  const service = {
+    environment: flags.env,
+    env_file: flags.envFile,
+    ports: publish === undefined ? undefined : [`${publish}:${FUNCTION_PORT}`],
+    networks: flags.network,
+    scale: flags.replicas,
+    mem_limit: flags.memory,
+    cpus: flags.cpus,
+    "x-davit": {
+      function: { file: path, timeout: flags.requestTimeout },
+      ingress: flags.host?.map(routeOf),
+      secret_env: Object.fromEntries(secrets),
+      scale: idle === undefined ? undefined : { min: 0, idle },
+      schedule: cron === undefined ? undefined : { cron, timezone },
+    },
+  };
+  const file = {
+    services: { [name]: service },
+    networks: external(network),
+    secrets: external(secrets.map(([, secret]) => secret)),
+  };
+  // the shell has replaced variables already
+  return JSON.stringify(file, undefined, 1).replaceAll("$", "$$$$");
+}
+
+function routeOf(text: string): object {
+  if (/^[./]|:\/\//.test(text))
+    throw new DavitError("invalid_input", `'${text}' of --host is not a host name, such as hello.example.org`, {
+      wayOut: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
+    });
+  const [host, ...path] = text.split("/");
+  return { host, path: `/${path.join("/")}` };
+}
+
+function secretOf(text: string): readonly [variable: string, secret: string] {
+  const [, variable, secret] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  if (variable !== undefined && secret !== undefined) return [variable, secret];
+  throw new DavitError("invalid_input", "--secret needs a variable and the name of a secret", {
+    wayOut: "write --secret API_KEY=stripe-key",
+  });
+}
+
+/** A message of the loader at its line of a source file, or with the flag that it is about. */
+export function detailOf({ at, path, message }: Problem): ErrorDetail {
+  if (at.file !== FLAGS_FILE) return { at, message };
+  const key = path.split(".").slice(2).join(".");
+  const where = Object.entries(FLAG_OF).find(([start]) => key.startsWith(start))?.[1];
+  return where === undefined ? { message } : { where, message };
+}

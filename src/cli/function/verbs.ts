@@ -1,0 +1,178 @@
+// davit function: deploy, dev, ls, logs and rm. Functions are services, so `davit service` and `davit rollout` do the rest.
+
+import { resolve } from "node:path";
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "../../core/model/errors.ts";
+import { FUNCTION_PORT, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { manyRefs, namesBy, oneRef } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/logs.ts";
+import { deployStack } from "../stack/verbs.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { listFunctions, named, servicesOf } from "./find.ts";
+import { FUNCTION_FLAGS, type FunctionFlags, nameOf, RUN_FLAGS, stackOf } from "./flags.ts";
+import { loadFunction } from "./load.ts";
+
+const FILE = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
+const functionNames = namesBy(async (client) => (await listFunctions(client)).map(({ name }) => name));
+
+type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
+
+const deploy = buildCommand<DeployFlags, [string], CliContext>({
+  docs: {
+    brief: "deploy or update a function from a source file",
+    fullDescription:
+      "Bundles the file with its npm packages and runs it as a service. The flags describe the whole function, so repeat them with each update. Here --host is the function's host name. To choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy.",
+  },
+  parameters: {
+    positional: FILE,
+    aliases: { e: "env" },
+    flags: {
+      ...FUNCTION_FLAGS,
+      ...WAIT_FLAGS,
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func(flags, file) {
+    const path = resolve(this.cwd, file);
+    const name = nameOf(path, flags.name);
+    const loaded = await loadFunction(this, { name, path, flags });
+    await checkReplaces(this, name, flags);
+    await deployStack(this, loaded, flags);
+    if (!flags.dryRun && !flags.json && !this.process.exitCode) await sayAddresses(this, name, flags);
+  },
+});
+
+/** Refuses a deployment that would remove other services, or take a function offline because its flags were forgotten. */
+async function checkReplaces(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
+  const client = await context.client();
+  const stack = stackOf(name);
+  const own = `${stack}_${name}`;
+  const services = await client("GET /v1/services", { stack });
+  const other = services.find(
+    (service) => !isFunction(service) || ![own, `${own}${SCHEDULED_SUFFIX}`].includes(service.name),
+  );
+  if (other !== undefined)
+    throw new DavitError(
+      "conflict",
+      `cannot deploy ${name}: that would replace the stack ${stack} with its service ${other.name}`,
+      {
+        wayOut: "choose another name with --name",
+      },
+    );
+  if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
+  throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
+    wayOut: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
+  });
+}
+
+async function sayAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {
+  const routes = await (await context.client())("GET /v1/ingress");
+  for (const { service, host, path, certificate, trouble } of routes) {
+    if (service !== `${stackOf(name)}_${name}`) continue;
+    say(context, `https://${host}${path}`);
+    if (certificate !== "valid")
+      note(
+        context,
+        `the certificate for ${host} is not there yet${trouble === undefined ? "" : ` (${trouble})`}. The name must point to a node; see davit certificate ls`,
+      );
+  }
+  if (publish !== undefined) say(context, `HTTP on port ${publish} of every node`);
+}
+
+type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS> & { readonly port: number; readonly scheduled: boolean };
+
+const dev = buildCommand<DevFlags, [string], CliContext>({
+  docs: { brief: "run a function on this machine, and reload it when its files change" },
+  parameters: {
+    positional: FILE,
+    aliases: { e: "env" },
+    flags: {
+      port: {
+        kind: "parsed",
+        parse: parsePort,
+        default: String(FUNCTION_PORT),
+        placeholder: "PORT",
+        brief: "port on 127.0.0.1; 0 takes a free one",
+      },
+      ...RUN_FLAGS,
+      scheduled: { kind: "boolean", brief: "call its scheduled handler once, and exit", default: false },
+    },
+  },
+  async func(flags, file) {
+    const { develop } = await import("./dev.ts");
+    await develop(this, { name: "dev", path: resolve(this.cwd, file), flags }, flags.port, flags.scheduled);
+  },
+});
+
+function parsePort(text: string): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) <= 65_535) return Number(text);
+  throw new DavitError("invalid_input", `'${text}' is not a port from 0 to 65535`);
+}
+
+const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the functions" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const functions = await listFunctions(await this.client());
+    if (json) return sayJson(this, functions);
+    if (functions.length === 0)
+      return say(
+        this,
+        "there are no functions yet; create one with davit function deploy hello.ts --host hello.example.org",
+      );
+    const rows = functions.map(({ name, service, job, urls }) => [
+      name,
+      service.asleep === true ? "asleep" : `${service.healthy}/${service.desired}`,
+      String(service.version),
+      [...urls, ...service.ports.map(({ published }) => `port ${published.from}`)].join(", "),
+      service.name,
+      job?.name ?? "",
+    ]);
+    say(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows));
+  },
+});
+
+const logs = buildCommand<LogFlags, [string], CliContext>({
+  docs: { brief: "show the logs of a function and of its last scheduled run" },
+  parameters: {
+    positional: oneRef("FUNCTION", "name of the function", functionNames),
+    aliases: LOG_ALIASES,
+    flags: LOG_FLAGS,
+  },
+  async func(flags, ref) {
+    const services = servicesOf(named(await listFunctions(await this.client()), ref));
+    await Promise.all(
+      services.map(({ id }) =>
+        printLogs(this, flags, async (client, query, signal) => client.serviceLogs(id, query, signal)),
+      ),
+    );
+  },
+});
+
+const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
+  docs: { brief: "remove functions with their schedules" },
+  parameters: {
+    positional: manyRefs("FUNCTION", "names of functions", functionNames),
+    flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
+  },
+  async func(flags, ...refs) {
+    const client = await this.client();
+    const all = await listFunctions(client);
+    const functions = [...new Set(refs.map((ref) => named(all, ref)))];
+    for (const found of functions) {
+      const services = servicesOf(found);
+      const stack = stackOf(found.name);
+      const isWholeStack =
+        found.service.stack === stack && (await client("GET /v1/services", { stack })).length === services.length;
+      if (isWholeStack) await client("DELETE /v1/stacks/{name}", { name: stack, volumes: false });
+      else for (const { id } of services.toReversed()) await client("DELETE /v1/services/{ref}", { ref: id });
+      say(this, `- function ${found.name}: its tasks stop`);
+    }
+    await waitUnlessDetached(this, functions.flatMap(servicesOf), { ...flags, waitMonitor: false });
+  },
+});
+
+export const FUNCTION_COMMANDS: Commands = { deploy, dev, ls, logs, rm };

@@ -1,0 +1,68 @@
+// The Compose keys that a function has unless its file sets them, and those that it cannot have. Pure.
+
+import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
+import type { Reader } from "../spec/reader.ts";
+import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, written } from "../tree/node.ts";
+
+/** `unless`: another way to set the same. */
+type Default = readonly [path: string, value: string, unless?: string];
+
+const REFUSED = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
+const OF_ALL: readonly Default[] = [
+  ["image", FUNCTION_IMAGE],
+  ["user", "65534:65534"],
+  ["read_only", "true"],
+  ["cap_drop", "ALL"],
+  ["security_opt", "no-new-privileges:true"],
+  ["mem_limit", "256m", "deploy.resources.limits.memory"],
+];
+/** All new tasks start at once, and an old one stops only when its successor is ready. */
+const OF_SERVERS: readonly Default[] = [
+  ["expose", String(FUNCTION_PORT)],
+  ["deploy.update_config.order", "start-first"],
+  ["deploy.update_config.parallelism", "0", "x-davit.update.parallelism"],
+  ["deploy.rollback_config.order", "start-first"],
+  ["deploy.rollback_config.parallelism", "0", "x-davit.rollback.parallelism"],
+];
+
+/** A service that is no function stays as it is. */
+export function withFunctionDefaults(reader: Reader, key: string, map: MapNode): MapNode {
+  const extension = get(map, "x-davit");
+  if (extension?.kind !== "map" || nodeAt(extension, "function") === undefined) return map;
+  for (const name of REFUSED) {
+    const node = nodeAt(map, name);
+    if (node !== undefined)
+      reader.problem(
+        node.at,
+        `services.${key}.${name}`,
+        "cannot be combined with x-davit.function: remove one of them",
+      );
+  }
+  const mode = nodeAt(map, "deploy.mode");
+  if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return OF_ALL.reduce(withDefault, map);
+  // these belong to the job beside it
+  const own = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
+  return [...OF_ALL, ...OF_SERVERS].reduce(withDefault, withEntry(map, "x-davit", own));
+}
+
+/** What is written at a path such as `deploy.mode`. */
+export function nodeAt(from: ComposeNode | undefined, path: string): ComposeNode | undefined {
+  return path.split(".").reduce((node, key) => (node?.kind === "map" ? written(get(node, key)) : undefined), from);
+}
+
+function withRoutePorts(extension: MapNode): MapNode {
+  const routes = get(extension, "ingress");
+  if (routes?.kind !== "list") return extension;
+  const items = routes.items.map((route) =>
+    route.kind === "map" ? withDefault(route, ["port", String(FUNCTION_PORT)]) : route,
+  );
+  return withEntry(extension, "ingress", { ...routes, items });
+}
+
+function withDefault(map: MapNode, [path, value, unless = path]: Default): MapNode {
+  if ((nodeAt(map, path) ?? nodeAt(map, unless)) !== undefined) return map;
+  const [key = "", ...rest] = path.split(".");
+  if (rest.length === 0) return withEntry(map, key, textNode(value, map.at));
+  const inner = nodeAt(map, key) ?? { kind: "map", at: map.at, entries: new Map() };
+  return inner.kind === "map" ? withEntry(map, key, withDefault(inner, [rest.join("."), value])) : map;
+}

@@ -1,0 +1,148 @@
+// x-davit.function: a source file in the place of an image. The service first gets the defaults of functions as ordinary keys, and is read like
+// any other. Then it gets its bundle, and with a schedule a job beside it, which runs once for each due time whatever the replicas do. Pure.
+
+import { posix } from "node:path";
+import { FOLDER_ITSELF } from "../../core/model/folder-contents.ts";
+import { BUNDLE_FOLDER, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import type { FolderMount } from "../../core/model/mounts.ts";
+import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import { DEFAULT_UPDATE } from "../../core/model/update-policy.ts";
+import { type KeyTable, v } from "../keys/row.ts";
+import type { ServiceContext } from "../spec/service.ts";
+import { type ComposeNode, get, type MapNode, type Place } from "../tree/node.ts";
+import { absolutePath } from "../tree/paths.ts";
+import { nodeAt } from "./function-defaults.ts";
+import { asksForJob, JOB_RESTART, type JobKeys, jobKeys, readJob, readJobMode } from "./job.ts";
+
+const PATTERN = "services.*.x-davit.function";
+const TIMEOUT_MS = { min: 100, max: 3_600_000 } as const;
+/** Without a limit, one run that hangs would make davit skip all later ones. */
+const RUN_TIMEOUT_MS = 900_000;
+
+export const FUNCTION_KEYS: KeyTable = {
+  [PATTERN]: v(
+    "davit",
+    "a TypeScript or JavaScript file that runs in the place of an image: [functions.md](functions.md)",
+  ),
+  [`${PATTERN}.file`]: v("davit"),
+  [`${PATTERN}.timeout`]: v("davit", "a request without an answer after this time gets status 504; default: 30s"),
+};
+
+/** What the bundler says; `at` is a place in a source file. */
+export type BundleMessage = { readonly at?: Place; readonly message: string };
+
+export type Bundle = {
+  /** Compressed files by name; none if there are problems. */
+  readonly files: ReadonlyMap<string, Uint8Array>;
+  readonly problems: readonly BundleMessage[];
+  readonly warnings: readonly BundleMessage[];
+};
+
+/** The bundle of a source file, by its absolute path; undefined if there is none yet. */
+export type FindBundle = (path: string) => Bundle | undefined;
+
+type Context = ServiceContext & { readonly bundle: FindBundle | undefined };
+
+/** Completes the functions among `specs`, which are those of `chosen` in the same order. */
+export function withFunctions(
+  context: Context,
+  specs: readonly ServiceSpec[],
+  chosen: readonly (readonly [string, MapNode])[],
+): readonly ServiceSpec[] {
+  const groups = specs.map((spec, at) => {
+    const [key, map] = chosen[at] ?? ["", undefined];
+    const extension = nodeAt(map, "x-davit");
+    const node = nodeAt(extension, "function");
+    if (node === undefined || extension?.kind !== "map") return [spec];
+    const path = `services.${key}`;
+    const whole = withCode(context, spec, node, `${path}.x-davit.function`);
+    const keys = jobKeys(context.reader, extension, path);
+    if (spec.job !== undefined || !asksForJob(keys)) return [whole];
+    const job = jobOf(context, whole, keys, path);
+    if (specs.some(({ name }) => name === job.name))
+      context.reader.problem(
+        node.at,
+        path,
+        `needs the name ${key}${SCHEDULED_SUFFIX} for its schedule: rename the service that has it`,
+      );
+    return [withVariable(whole, RUNTIME_VARIABLES.hasSchedule, "1"), job];
+  });
+  const scheduled = new Set(groups.flatMap(([service, job]) => (job === undefined ? [] : (service?.name ?? []))));
+  return groups.flat().map((spec) => admitJobs(spec, scheduled));
+}
+
+function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: string): ServiceSpec {
+  const { reader } = context;
+  const map = node.kind === "map" ? reader.section(node, path, PATTERN) : undefined;
+  const file = reader.text(map === undefined ? node : get(map, "file"), path) ?? "";
+  const timeoutMs = reader.duration(get(map, "timeout"), `${path}.timeout`);
+  if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_MS.min || timeoutMs > TIMEOUT_MS.max))
+    reader.problem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
+  const { template } = spec;
+  const { mounts } = template.container;
+  if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
+    reader.problem(node.at, path, `needs ${BUNDLE_FOLDER} for its code: choose another target for the mount there`);
+  const code =
+    file === ""
+      ? reader.problem(node.at, path, "needs a file, such as ./hello.ts")
+      : mountOf(context, file, node.at, path);
+  if (code === undefined) return spec;
+  const temporary = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
+  const container = { ...template.container, mounts: [code, ...temporary, ...mounts] };
+  const whole = { ...spec, template: { ...template, container } };
+  return timeoutMs === undefined ? whole : withVariable(whole, RUNTIME_VARIABLES.timeoutMs, String(timeoutMs));
+}
+
+function mountOf(context: Context, file: string, at: Place, path: string): FolderMount | undefined {
+  const { reader, configs, directory, environment } = context;
+  const bundle = context.bundle?.(absolutePath(file, directory, environment["HOME"]));
+  if (bundle === undefined) return reader.problem(at, path, `'${file}' was not bundled`);
+  for (const said of bundle.warnings) reader.warning(said.at ?? at, said.at === undefined ? path : "", said.message);
+  for (const said of bundle.problems) reader.problem(said.at ?? at, said.at === undefined ? path : "", said.message);
+  const name = posix.basename(file);
+  const files = [...bundle.files].map(
+    ([each, bytes]) =>
+      ({ kind: "file", path: each, data: Buffer.from(bytes).toString("base64"), mode: 0o444 }) as const,
+  );
+  const parts = configs.keepFolder(at, path, name, [{ kind: "directory", path: FOLDER_ITSELF, mode: 0o755 }, ...files]);
+  return parts === undefined ? undefined : { kind: "folder", name, target: BUNDLE_FOLDER, parts };
+}
+
+function withVariable(spec: ServiceSpec, name: string, value: string): ServiceSpec {
+  const { template } = spec;
+  const container = { ...template.container, env: { ...template.container.env, [name]: value } };
+  return { ...spec, template: { ...template, container } };
+}
+
+/** The same code, variables, mounts and networks, without what is for callers or for replicas. A failed run is not repeated. */
+function jobOf(context: Context, spec: ServiceSpec, keys: JobKeys, path: string): ServiceSpec {
+  const { name, labels, links, template } = spec;
+  const { constraints, platforms } = template.placement;
+  const job = readJob(context, keys, path);
+  return {
+    name: `${name}${SCHEDULED_SUFFIX}`,
+    stack: context.stack,
+    labels,
+    mode: readJobMode(context.reader, keys, undefined, path),
+    job: get(keys.job, "timeout") === undefined ? { ...job, timeoutMs: RUN_TIMEOUT_MS } : job,
+    ...(links === undefined ? {} : { links }),
+    template: {
+      ...template,
+      ports: [],
+      networks: template.networks.map(({ network }) => ({ network, aliases: [] })),
+      placement: { constraints, platforms, spreadOver: [], maxPerNode: 0 },
+      health: { ...template.health, probe: { kind: "none" } },
+      restart: { ...JOB_RESTART, condition: "none" },
+    },
+    update: DEFAULT_UPDATE,
+    rollback: DEFAULT_UPDATE,
+  };
+}
+
+/** A network policy that admits a function admits its scheduled runs too. */
+function admitJobs(spec: ServiceSpec, scheduled: ReadonlySet<string>): ServiceSpec {
+  const policy = spec.reach?.policy?.flatMap((caller) =>
+    scheduled.has(caller.from) ? [caller, { ...caller, from: `${caller.from}${SCHEDULED_SUFFIX}` }] : caller,
+  );
+  return policy === undefined ? spec : { ...spec, reach: { ...spec.reach, policy } };
+}

@@ -1,0 +1,95 @@
+// The runtime of functions: what callers and owners get when a handler fails, when the watchdog acts, and which libraries are mounted.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { librariesIn } from "../../workers/agent/engine/function-engine.ts";
+import type { Handlers } from "../../workers/agent/function/bundle.ts";
+import { Background, createHandler } from "../../workers/agent/function/handler.ts";
+import { callersIn, judge } from "../../workers/agent/function/verdict.ts";
+
+function serving(fetch: NonNullable<Handlers["fetch"]>) {
+  const lines: string[] = [];
+  const timers = new Set<() => void>();
+  const report = (text: string, ...errors: readonly unknown[]): void =>
+    void lines.push([text, ...errors.map(String)].join(": "));
+  const after = (_: number, run: () => void): (() => void) => {
+    timers.add(run);
+    return () => void timers.delete(run);
+  };
+  const background = new Background(report);
+  const handle = createHandler({ handlers: { fetch }, background, timeoutMs: 2_000, report, after });
+  const call = (headers: Record<string, string> = {}) =>
+    handle(new Request("http://a.test/pay?card=1", { headers }), {});
+  return { lines, timers, background, call };
+}
+
+test.each([
+  ["rejects", () => Promise.reject(new Error("private")), "fetch failed: Error: private"],
+  ["returns a text", () => "private", "fetch must return a Response, not string"],
+  ["returns nothing", () => undefined, "fetch must return a Response, not undefined"],
+])("a handler that %s gives the caller 500 without details, and the owner a line", async (_, fetch, line) => {
+  const { call, lines, timers } = serving(fetch);
+  const answer = await call();
+  expect([answer?.status, await answer?.text()]).toEqual([500, "The function failed.\n"]);
+  expect(lines).toEqual([`GET /pay: 500, ${line}`]);
+  expect(timers.size).toBe(0);
+});
+
+test("a handler that never answers gives 504 at the timeout", async () => {
+  const { call, lines, timers } = serving(() => Promise.withResolvers().promise);
+  const answer = call();
+  for (const run of timers) run();
+  expect((await answer)?.status).toBe(504);
+  expect(lines).toEqual(["GET /pay: 504, fetch did not answer within 2 s"]);
+});
+
+test("behind the ingress a request has the address that the client used", async () => {
+  const answer = await serving(({ url }) => new Response(url)).call({ "x-forwarded-proto": "https" });
+  expect(await answer?.text()).toBe("https://a.test/pay?card=1");
+});
+
+test("work passed to waitUntil does not delay the answer, and its failure is logged", async () => {
+  const work = Promise.withResolvers();
+  const { call, lines, background } = serving((_request, _env, { waitUntil }) => {
+    waitUntil(work.promise);
+    return new Response("");
+  });
+  expect((await call())?.status).toBe(200);
+  const finished = background.finish();
+  work.reject(new Error("late"));
+  expect(await finished).toBe(false);
+  expect(lines).toEqual(["work passed to waitUntil failed: Error: late"]);
+});
+
+test.each([
+  [{ silentMs: 2_400 }, undefined],
+  [{ silentMs: 2_600 }, "504"],
+  [{ silentMs: 29_000, isLoaded: false }, undefined],
+  [{ silentMs: 31_000, isLoaded: false }, "504"],
+  [{ usedBytes: 90 }, "503"],
+  [{ usedBytes: 90, limitBytes: Infinity }, undefined],
+])("with %j the watchdog answers with the status %s", (signs, status) => {
+  const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
+  const verdict = judge({ isLoaded: true, silentMs: 0, usedBytes: 80, limitBytes: 100, ...signs }, limits);
+  expect(verdict?.status.slice(0, 3)).toBe(status);
+});
+
+test("every caller is found in the kernel's table, and no outgoing connection", () => {
+  fc.assert(
+    fc.property(fc.ipV4(), fc.integer({ min: 1, max: 65_535 }), (address, port) => {
+      const remote = `${Buffer.from(address.split(".").map(Number).toReversed()).toString("hex")}:${port.toString(16)}`;
+      const row = (local: string, inode: number): string =>
+        `   1: 0201D20A:${local} ${remote} 01 00000000:00000000 00:00000000 00000000 65534        0 ${inode} 1`;
+      const table = ["  sl  local_address rem_address   st", row("1F90", 71), row("A001", 72), ""].join("\n");
+      expect([...callersIn(table, 8080)]).toEqual([["71", { address, port }]]);
+    }),
+  );
+});
+
+test.each([
+  ["/lib/aarch64-linux-gnu/libc.so.6", "/lib/ld-linux-aarch64.so.1"],
+  ["/lib64/libc.so.6", "/lib64/ld-linux-x86-64.so.2"],
+])("the library %s and its loader are read from the output of ldd", (libc, loader) => {
+  const output = `\tlinux-vdso.so.1 (0x00007f01)\n\tlibc.so.6 => ${libc} (0x00007f02)\n\t${loader} (0x00007f03)\n`;
+  expect(librariesIn(output)).toEqual([libc, loader]);
+});

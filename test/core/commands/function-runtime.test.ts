@@ -1,0 +1,69 @@
+// Functions while a cluster is upgraded: which nodes get them, and when a new runtime replaces their tasks.
+
+import { expect, test } from "vitest";
+import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { followRuntime } from "../../../src/core/commands/function-runtime.ts";
+import { FUNCTION_IMAGE } from "../../../src/core/model/function.ts";
+import type { NodeId } from "../../../src/core/model/ids.ts";
+import { applyChanges } from "../../../src/core/model/world.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+
+function cluster(protocolOfSecond = 4) {
+  const world = new WorldModel();
+  const [n1, n2] = [world.node("n1"), world.node("n2")];
+  world.hasOldAgent(n1, 4);
+  world.hasOldAgent(n2, protocolOfSecond);
+  /** Returns the events that follow from the report. */
+  const report = (id: NodeId, functionRuntime: string): readonly string[] => {
+    const status = world.state.nodeStatus.get(id);
+    if (status !== undefined)
+      applyChanges(world.state, [{ op: "put", kind: "nodeStatus", record: { ...status, functionRuntime } }]);
+    const { changes, events } = followRuntime(world.state, 2_000);
+    applyChanges(world.state, changes);
+    expect(followRuntime(world.state, 2_000).changes).toEqual([]);
+    return events.map(({ type, subject }) => `${type} ${subject.name}`);
+  };
+  for (const id of [n1, n2]) report(id, "old");
+  const services = [
+    serviceOf("shop", "api", { image: FUNCTION_IMAGE, replicas: 2 }),
+    serviceOf("shop", "web", { image: "web:v1", replicas: 1 }),
+  ];
+  applyChanges(world.state, deployStack(stackOf("shop", services))(world.state, commandContext(1_000)).changes);
+  world.run(12_000);
+  const tasks = () =>
+    [...world.state.task.values()].filter(
+      ({ desired, serviceId }) => desired === "running" && world.state.service.get(serviceId)?.name === "shop_api",
+    );
+  return { world, n1, n2, report, tasks };
+}
+
+test("an agent that does not know functions gets none of their tasks", () => {
+  const { n1, tasks } = cluster(3);
+  expect(tasks().map(({ nodeId }) => nodeId)).toEqual([n1, n1]);
+});
+
+test("functions, and no other services, are replaced once when the last node has the new runtime", () => {
+  const { world, n1, n2, report, tasks } = cluster();
+  const before = tasks().map(({ id }) => id);
+  expect(report(n1, "new")).toEqual([]);
+  expect(report(n2, "new")).toEqual(["service.restarted shop_api"]);
+  world.run(12_000);
+  expect(tasks().map(({ id }) => before.includes(id))).toEqual([false, false]);
+});
+
+test("a lost node does not delay the new runtime", () => {
+  const { world, n1, n2, report } = cluster();
+  world.lose(n2);
+  expect(report(n1, "new")).toEqual(["service.restarted shop_api"]);
+});
+
+test("a new runtime does not continue a paused update", () => {
+  const { world, n1, n2, report } = cluster();
+  world.missing.add(FUNCTION_IMAGE);
+  for (const id of [n1, n2]) report(id, "broken");
+  world.run(12_000);
+  report(n1, "new");
+  expect(report(n2, "new")).toEqual(["service.not_restarted shop_api"]);
+});

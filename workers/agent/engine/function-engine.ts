@@ -1,0 +1,93 @@
+// Docker with what functions need. Their image is nearly empty and is created here instead of pulled. The agent's own binary, which contains the
+// runtime, and the host's C library are mounted into their containers: that costs no disk, and all of them share the same pages in memory.
+
+import { BUNDLE_FOLDER, FUNCTION_IMAGE, isFunction, RUNTIME_ROLE } from "../../../src/core/model/function.ts";
+import type { BindMount } from "../../../src/core/model/mounts.ts";
+import {
+  type ConfigPaths,
+  type ContainerRequest,
+  EngineError,
+  type RegistryLogin,
+} from "../../../src/ports/container-engine.ts";
+import type { HostCommand } from "../network/run-command.ts";
+import { DockerEngine } from "./docker-engine.ts";
+import { bodyOf, EngineHttp } from "./http-client.ts";
+import { splitReference } from "./image-reference.ts";
+import { readJsonLines } from "./streams.ts";
+
+const RUNTIME = "/davit";
+const IMAGE_FILES = {
+  "etc/passwd": "root:x:0:0::/tmp:/nonexistent\nnobody:x:65534:65534::/tmp:/nonexistent\n",
+  "etc/group": "root:x:0:\nnogroup:x:65534:\n",
+  "etc/nsswitch.conf": "hosts: files dns\n",
+};
+
+export class FunctionEngine extends DockerEngine {
+  readonly #http: EngineHttp;
+  readonly #binary: string;
+  readonly #run: HostCommand;
+  #libraries: readonly string[] | undefined;
+
+  constructor(socketPath: string, binary: string, run: HostCommand) {
+    super(socketPath);
+    this.#http = new EngineHttp(socketPath);
+    this.#binary = binary;
+    this.#run = run;
+  }
+
+  override async pullImage(
+    image: string,
+    login: RegistryLogin | undefined,
+    onProgress: (text: string) => void,
+  ): Promise<void> {
+    if (!isFunction({ image })) return await super.pullImage(image, login, onProgress);
+    const { repository, tag } = splitReference(FUNCTION_IMAGE);
+    const call = {
+      method: "POST",
+      query: { fromSrc: "-", repo: repository, tag },
+      archive: (await new Bun.Archive(IMAGE_FILES).blob()).stream(),
+      what: "create the image for functions",
+    } as const;
+    // the engine may have been upgraded since the last time
+    await this.#http.negotiate();
+    for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call))) {
+      const { errorDetail } = line as { readonly errorDetail?: { readonly message: string } };
+      if (errorDetail !== undefined) throw new EngineError("failed", `${call.what}: ${errorDetail.message}`);
+    }
+  }
+
+  override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
+    const { task } = request;
+    if (!isFunction(task.container)) return await super.createContainer(request, configs);
+    this.#libraries ??= await this.#findLibraries();
+    const container = {
+      ...task.container,
+      entrypoint: [RUNTIME, RUNTIME_ROLE, BUNDLE_FOLDER],
+      mounts: [
+        ...task.container.mounts,
+        bound(this.#binary, RUNTIME),
+        ...this.#libraries.map((path) => bound(path, path)),
+      ],
+    };
+    return await super.createContainer({ ...request, task: { ...task, container } }, configs);
+  }
+
+  /** Their paths differ between distributions and architectures, so the host's loader is asked. */
+  async #findLibraries(): Promise<readonly string[]> {
+    const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#binary]);
+    if (exitCode === 0) return librariesIn(stdout);
+    throw new EngineError(
+      "failed",
+      `cannot find the libraries for functions: ldd ${this.#binary} failed: ${stderr.trim()}`,
+    );
+  }
+}
+
+/** The paths in the output of ldd: the libraries and the loader. Pure. */
+export function librariesIn(output: string): readonly string[] {
+  return [...new Set(output.split(/\s+/).filter((word) => word.startsWith("/")))];
+}
+
+function bound(source: string, target: string): BindMount {
+  return { kind: "bind", source, target, readOnly: true };
+}

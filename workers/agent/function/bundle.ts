@@ -1,0 +1,32 @@
+// Unpacks the bundle of a function and loads it. Bundles are compressed, because the coordinator keeps ten versions of each in memory.
+
+import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { BUNDLE_MAIN, PACKED } from "../../../src/core/model/function.ts";
+
+export type CallContext = { readonly waitUntil: (work: unknown) => void };
+export type ScheduledEvent = { readonly scheduledTime: number; readonly cron: string };
+
+/** The default export of a function. */
+export type Handlers = {
+  readonly fetch?: (request: Request, env: object, context: CallContext) => unknown;
+  readonly scheduled?: (event: ScheduledEvent, env: object, context: CallContext) => unknown;
+  readonly websocket?: Bun.WebSocketHandler<unknown>;
+};
+
+/** Returns a new temporary folder with the files of the bundle. */
+export function unpack(packed: string): string {
+  const folder = realpathSync(mkdtempSync(`${process.env["TMPDIR"] ?? "/tmp"}/function-`));
+  for (const name of readdirSync(packed).filter((each) => each.endsWith(PACKED)))
+    writeFileSync(
+      `${folder}/${name.slice(0, -PACKED.length)}`,
+      Bun.zstdDecompressSync(readFileSync(`${packed}/${name}`)),
+    );
+  return folder;
+}
+
+/** Runs the top level of the user's code. */
+export async function loadHandlers(folder: string): Promise<Handlers> {
+  const path = [folder, BUNDLE_MAIN].join("/");
+  const loaded = (await import(path)) as { readonly default?: Handlers | null };
+  return loaded.default ?? {};
+}

@@ -1,0 +1,79 @@
+// Calls a function's `fetch` for one request. If it throws, answers with something else than a response or takes too long, the caller gets a
+// status without details, and the owner a log line with them.
+
+import type { CallContext, Handlers } from "./bundle.ts";
+
+/** Writes a log line. */
+export type Report = (text: string, ...errors: readonly unknown[]) => void;
+
+export type HandlerInput = {
+  readonly handlers: Handlers;
+  readonly background: Background;
+  readonly timeoutMs: number;
+  readonly report: Report;
+  /** Calls `run` once after the delay. The result cancels it. */
+  readonly after: (delayMs: number, run: () => void) => () => void;
+};
+
+const LATE = Symbol("late");
+
+/** The result resolves with undefined for a request that became a WebSocket, and never rejects. */
+export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {
+  const { handlers, background, timeoutMs, report } = input;
+  return async (request, env) => {
+    if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
+    const { method, url, headers } = request;
+    // the ingress has ended TLS, but links and redirects need the address that the client used
+    if (headers.get("x-forwarded-proto") === "https")
+      Object.defineProperty(request, "url", { value: url.replace(/^http:/, "https:") });
+    const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
+    // without the query, which may hold secrets
+    const what = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
+    try {
+      const answer = await inTime(input, handlers.fetch(request, env, background.context));
+      if (answer instanceof Response) return answer;
+      if (answer === undefined && mayUpgrade) return undefined;
+      if (answer === LATE) {
+        report(`${what()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
+        return new Response("The function did not answer in time.\n", { status: 504 });
+      }
+      report(`${what()}: 500, fetch must return a Response, not ${answer === null ? "null" : typeof answer}`);
+    } catch (error) {
+      report(`${what()}: 500, fetch failed`, error);
+    }
+    return new Response("The function failed.\n", { status: 500 });
+  };
+}
+
+function inTime({ after, timeoutMs }: HandlerInput, answer: unknown): unknown {
+  if (answer instanceof Response) return answer;
+  const late = Promise.withResolvers<typeof LATE>();
+  return Promise.race([answer, late.promise]).finally(after(timeoutMs, () => late.resolve(LATE)));
+}
+
+/** Work that handlers pass to `waitUntil`: it goes on after the answer, and the process waits for it before it exits. */
+export class Background {
+  readonly context: CallContext;
+  readonly #pending = new Set<Promise<unknown>>();
+  #hasFailed = false;
+
+  constructor(report: Report) {
+    this.context = {
+      waitUntil: (work) => {
+        const pending = Promise.resolve(work)
+          .catch((error: unknown) => {
+            this.#hasFailed = true;
+            report("work passed to waitUntil failed", error);
+          })
+          .finally(() => this.#pending.delete(pending));
+        this.#pending.add(pending);
+      },
+    };
+  }
+
+  /** Waits for all work; false if some of it failed. */
+  async finish(): Promise<boolean> {
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
+    return !this.#hasFailed;
+  }
+}

@@ -1,0 +1,112 @@
+// The runtime of functions: `davit run-function FOLDER` loads a bundle, then serves its `fetch` or calls its `scheduled` once. It is the first
+// process of a function's container, and `davit function dev` runs it on the user's machine.
+
+import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
+import { type Handlers, loadHandlers, unpack } from "./bundle.ts";
+import { Background, createHandler, type Report } from "./handler.ts";
+import { Vitals } from "./vitals.ts";
+
+/** Less than the minute after which a task that does not listen counts as ready. */
+const LOAD_WITHIN_MS = 30_000;
+/** Options of Bun's own server that a default export may have, and that davit decides. */
+const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
+const ENDED_BY_SIGTERM = 143;
+
+/** Resolves with the exit code. */
+export async function runFunction([packed = "."]: readonly string[]): Promise<number> {
+  let folder = packed;
+  const report: Report = (text, ...errors) => {
+    const shown = errors.map((error) => Bun.inspect(error).replaceAll(`${folder}/`, "").trimEnd());
+    console.error(["davit", text, ...shown].join(": "));
+  };
+  // the first process of a container ignores signals for which it has no handler
+  const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
+  try {
+    folder = unpack(packed);
+    process.chdir(folder);
+    if (setting("dueAtMs") === undefined) return await serve(folder, report, stopped);
+    return await Promise.race([runScheduled(folder, report), stopped.then(() => ENDED_BY_SIGTERM)]);
+  } catch (error) {
+    report("the function cannot start", error);
+    return 1;
+  }
+}
+
+function setting(name: keyof typeof RUNTIME_VARIABLES): string | undefined {
+  return process.env[RUNTIME_VARIABLES[name]];
+}
+
+async function runScheduled(folder: string, report: Report): Promise<number> {
+  const handlers = await loadHandlers(folder);
+  if (!isComplete(handlers, true, report)) return 1;
+  const background = new Background(report);
+  const event = { scheduledTime: Number(setting("dueAtMs")), cron: setting("cron") ?? "" };
+  try {
+    await handlers.scheduled?.(event, { ...process.env }, background.context);
+  } catch (error) {
+    report("scheduled failed", error);
+    return 1;
+  }
+  return (await background.finish()) ? 0 : 1;
+}
+
+async function serve(folder: string, report: Report, stopped: Promise<void>): Promise<number> {
+  const timeoutMs = Number(setting("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
+  const localPort = setting("localPort");
+  const port = Number(localPort ?? FUNCTION_PORT);
+  // `davit function dev` may be killed
+  if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
+  const vitals = Vitals.watched({ port, timeoutMs, loadWithinMs: LOAD_WITHIN_MS });
+  const handlers = await loadHandlers(folder);
+  const hasSchedule = setting("hasSchedule") !== undefined;
+  if (!isComplete(handlers, hasSchedule, report)) return 1;
+  if (handlers.scheduled !== undefined && !hasSchedule) report("scheduled is not called: there is no schedule");
+  // a Hono app has a list of its own routes
+  const ignored = Object.entries(handlers).filter(
+    ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
+  );
+  for (const [key] of ignored) report(`'${key}' of the default export has no effect`);
+  // one forgotten promise must not end the requests of other callers
+  process.on("unhandledRejection", (error) => report("a promise was rejected and not handled", error));
+  process.on("uncaughtException", (error) => report("an error was not caught", error));
+  const background = new Background(report);
+  const after = (delayMs: number, run: () => void): (() => void) => {
+    const timer = setTimeout(run, delayMs);
+    return () => clearTimeout(timer);
+  };
+  const handle = createHandler({ handlers, background, timeoutMs, report, after });
+  const server: Bun.Server<unknown> = Bun.serve<unknown>({
+    hostname: localPort === undefined ? "0.0.0.0" : "127.0.0.1",
+    port,
+    development: false,
+    reusePort: false,
+    // callers close idle connections: a server that does so may lose a request that is on its way
+    idleTimeout: 0,
+    websocket: handlers.websocket ?? { message: () => undefined },
+    fetch: (request) => vitals.during(server.requestIP(request), () => handle(request, env)),
+  });
+  const env = environmentOf(server);
+  vitals.startBeating(timeoutMs);
+  process.send?.(server.port);
+  await stopped;
+  await server.stop();
+  await background.finish();
+  return 0;
+}
+
+function isComplete(handlers: Handlers, hasSchedule: boolean, report: Report): boolean {
+  const name = hasSchedule ? "scheduled" : "fetch";
+  if (typeof handlers[name] === "function") return true;
+  const example = hasSchedule ? "scheduled(event) { … }" : "fetch(request) { … }";
+  report(`the function cannot start: its default export has no ${name} handler. Write export default { ${example} }`);
+  return false;
+}
+
+/** Code for Cloudflare Workers expects variables as the second argument of `fetch`, code for Bun the server. This is both. */
+function environmentOf(server: Bun.Server<unknown>): object {
+  const methods = (["upgrade", "requestIP", "publish"] as const).map((name) => [
+    name,
+    { value: server[name].bind(server) },
+  ]);
+  return Object.defineProperties({ ...process.env }, Object.fromEntries(methods));
+}

@@ -1,0 +1,70 @@
+// Memory that a function's thread shares with its watchdog: a heartbeat, and which callers wait for an answer. Messages would not do, because a
+// thread in an endless loop sends none.
+
+export type WatchLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
+export type WatchOrder = WatchLimits & { readonly memory: SharedArrayBuffer };
+export type Caller = { readonly address: string; readonly port: number };
+
+/** The first cells hold the IPv4 address of the caller that waits, by its port. */
+const PORTS = 65_536;
+const BEATS = PORTS;
+const REQUESTS = PORTS + 1;
+
+/** The time between two heartbeats. */
+export function beatMs(timeoutMs: number): number {
+  return Math.min(1_000, timeoutMs / 4);
+}
+
+export class Vitals {
+  readonly #cells: Int32Array;
+
+  constructor(memory: SharedArrayBuffer) {
+    this.#cells = new Int32Array(memory);
+  }
+
+  /** Starts the watchdog, which is an entry point of its own in the binary. */
+  static watched(limits: WatchLimits): Vitals {
+    const memory = new SharedArrayBuffer((REQUESTS + 1) * Int32Array.BYTES_PER_ELEMENT);
+    const path = import.meta.url.includes("/$bunfs/") ? "./workers/agent/function/watchdog.js" : "./watchdog.ts";
+    const watchdog = new Worker(new URL(path, import.meta.url), { smol: true });
+    watchdog.addEventListener("error", ({ message }) => console.error(`davit: the watchdog failed: ${message}`));
+    watchdog.postMessage({ ...limits, memory } satisfies WatchOrder, []);
+    return new Vitals(memory);
+  }
+
+  startBeating(timeoutMs: number): void {
+    Atomics.add(this.#cells, BEATS, 1);
+    setInterval(() => Atomics.add(this.#cells, BEATS, 1), beatMs(timeoutMs));
+  }
+
+  /** 0 while the function loads. */
+  get beats(): number {
+    return Atomics.load(this.#cells, BEATS);
+  }
+
+  /** Notes that a caller waits until `answer` is done. */
+  async during<Answer>(caller: Caller | null, answer: () => Promise<Answer>): Promise<Answer> {
+    const { address, port } = caller ?? { address: "", port: 0 };
+    Atomics.store(this.#cells, port, numberOf(address));
+    if (Atomics.add(this.#cells, REQUESTS, 1) === 0) Atomics.notify(this.#cells, REQUESTS);
+    try {
+      return await answer();
+    } finally {
+      Atomics.store(this.#cells, port, 0);
+      Atomics.sub(this.#cells, REQUESTS, 1);
+    }
+  }
+
+  isWaiting({ address, port }: Caller): boolean {
+    return port !== 0 && Atomics.load(this.#cells, port) === numberOf(address);
+  }
+
+  /** Blocks this thread while no request is being handled, at most for this time. */
+  awaitRequest(atMostMs: number): void {
+    Atomics.wait(this.#cells, REQUESTS, 0, atMostMs);
+  }
+}
+
+function numberOf(address: string): number {
+  return address.split(".").reduce((sum, part) => (sum << 8) | Number(part), 0);
+}
