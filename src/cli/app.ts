@@ -7,6 +7,7 @@ import { badArguments } from "./bad-arguments.ts";
 import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
+import { FUNCTION_COMMANDS } from "./function/verbs.ts";
 import { helpFlags } from "./help.ts";
 import { IMAGE_COMMANDS } from "./image/verbs.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
@@ -82,6 +83,7 @@ function rootRoutes() {
       stack: noun("manage stacks, the services of Compose files", STACK_COMMANDS),
       service: noun("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
       rollout: noun("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
+      function: noun("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
       job: noun("manage jobs: run, history, logs", JOB_COMMANDS),
       volume: noun("manage volumes: list, move, import, export", VOLUME_COMMANDS),
       secret: noun("manage secrets that stacks share", SECRET_COMMANDS),
