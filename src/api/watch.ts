@@ -5,7 +5,6 @@ import type { UsageView } from "../contract/usage.ts";
 import type * as contract from "../contract/watch.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { reasonOf } from "../core/model/errors.ts";
-import type { Timer } from "../ports/clock.ts";
 import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { aborted, type EventSink, eventStream } from "./event-stream.ts";
@@ -49,7 +48,7 @@ class Feed {
   #lists: Lists;
   #revision: number;
   #usage: UsageView | undefined;
-  #gathering: Timer | undefined;
+  #isGathering = false;
 
   constructor(parts: Parts) {
     const { backend, options } = parts;
@@ -81,11 +80,13 @@ class Feed {
   }
 
   #compareSoon(): void {
-    this.#gathering ??= this.#parts.options.clock.after(GATHER_MS, () => this.#comparing.wake());
+    if (this.#isGathering) return;
+    this.#isGathering = true;
+    this.#parts.options.clock.after(GATHER_MS, () => this.#comparing.wake());
   }
 
   #compare(): undefined {
-    this.#gathering = undefined;
+    this.#isGathering = false;
     const lists = listsOf(this.#parts);
     const changes = changesSince(this.#lists, lists);
     this.#lists = lists;

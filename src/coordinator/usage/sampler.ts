@@ -1,6 +1,7 @@
 // Asks all nodes for their counters, and compares them with those of the last time. A node without a recent reading is asked twice. Nodes that do not
 // answer are named, and delay the others by seconds at most.
 
+import { iso } from "../../api/time.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -55,6 +56,6 @@ export function createSampler(input: SamplerInput, maxSpanMs: number): () => Pro
   return async () => {
     const samples = await Promise.all([...world().state.node.values()].map(sample));
     last = new Map(samples.flatMap((one) => ("after" in one ? [[one.node.id, one.after]] : [])));
-    return usageView(world().state, samples, clock.nowMs());
+    return usageView(world().state, samples, iso(clock.nowMs()));
   };
 }

@@ -1,6 +1,7 @@
 // Measures usage: once a minute for the history, and otherwise only when somebody asks. The two have separate readings, so the history is the same
 // whether or not somebody watches. Nothing of it goes through the commit queue.
 
+import { iso } from "../../api/time.ts";
 import type { Usage } from "../../api/usage-backend.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { emptyHistory, historyView, MINUTE_MS, record } from "../../core/usage/history.ts";
@@ -66,7 +67,8 @@ export class UsageMeter implements Usage {
     await this.#fileWork;
     // the minute that is being measured is no gap
     const minute = this.#lastMinute() - (this.#loop.isRunning ? 1 : 0);
-    return historyView(this.#history, key, minute, seconds);
+    const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
+    return { start: iso(startMs), ...view };
   }
 
   /** Measures the minute that has just ended. */

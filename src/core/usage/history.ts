@@ -46,7 +46,12 @@ export function record(history: History, minute: number, usage: UsageView, exist
 }
 
 /** The last `seconds` up to and including `minute`, in the smallest steps that reach back so far. */
-export function historyView(history: History, key: string, minute: number, seconds: number): UsageHistoryView {
+export function historyView(
+  history: History,
+  key: string,
+  minute: number,
+  seconds: number,
+): Omit<UsageHistoryView, "start"> & { readonly startMs: number } {
   const values = history.series.get(key)?.slice() ?? emptySeries();
   move(values, history.minute, minute);
   const tier = seconds <= FINE.steps * 60 ? FINE : COARSE;
@@ -57,7 +62,7 @@ export function historyView(history: History, key: string, minute: number, secon
     Array.from(partOf(values, name, tier).subarray(-steps), (one) => (Number.isNaN(one) ? null : rounded(name, one))),
   ]);
   return {
-    start: new Date((stepOf(minute, tier) - steps + 1) * stepSeconds * 1_000).toISOString(),
+    startMs: (stepOf(minute, tier) - steps + 1) * stepSeconds * 1_000,
     stepSeconds,
     ...(Object.fromEntries(columns) as Pick<UsageHistoryView, keyof Figures>),
   };

@@ -21,12 +21,12 @@ export function isSpan(before: UsageReading, after: UsageReading, maxMs: number)
 }
 
 /** Each list is sorted by name. */
-export function usageView(state: State, samples: readonly NodeSample[], nowMs: number): UsageView {
+export function usageView(state: State, samples: readonly NodeSample[], at: string): UsageView {
   const sorted = samples.toSorted((a, b) => byName(a.node, b.node));
   const spans = sorted.filter((sample) => "after" in sample);
   const tasks = spans.flatMap((span) => taskUsage(state, span)).sort(byName);
   return {
-    at: new Date(nowMs).toISOString(),
+    at,
     nodes: spans.map((span) => nodeUsage(state, span)),
     services: serviceUsage(state, spans, tasks).toSorted(byName),
     tasks,

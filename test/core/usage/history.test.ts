@@ -26,8 +26,8 @@ test("each step has the mean of the minutes that were recorded in it, and null w
         record(history, (now += minutes), usageOf(value * 60), always);
         return { minute: now, value: value * 60 };
       });
-      const { start, stepSeconds, cpuCores } = historyView(history, "web", now + later, seconds);
-      const stepOf = (minute: number): number => Math.floor((minute * 60 - Date.parse(start) / 1_000) / stepSeconds);
+      const { startMs, stepSeconds, cpuCores } = historyView(history, "web", now + later, seconds);
+      const stepOf = (minute: number): number => Math.floor((minute * 60 - startMs / 1_000) / stepSeconds);
       const means = Array.from({ length: Math.ceil(seconds / stepSeconds) }, (_, step) => {
         const own = recorded.filter(({ minute }) => stepOf(minute) === step);
         return own.length === 0 ? null : own.reduce((sum, { value }) => sum + value, 0) / own.length;
