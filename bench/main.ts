@@ -1,6 +1,6 @@
 // `npm run bench`: davit's numbers on three lab hosts, each beside what it is compared with in the same run. Prints a table, writes it as
 // JSON, and ends with 1 if a target is missed.
-// Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins] [compose] [names] [packets] [routes] [ingress] [waking] [functions] [swarm]]
+// Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins] [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -11,6 +11,7 @@ import { BENCH_PLACE, Lab, placeFrom } from "../test/lab/lab.ts";
 import { mustRun } from "../test/lab/run-command.ts";
 import { measureApi } from "./api.ts";
 import { measureCompose } from "./compose.ts";
+import { measureDashboard } from "./dashboard.ts";
 import { measureFunctions } from "./functions.ts";
 import { measureIngress } from "./ingress.ts";
 import { measureJoins } from "./joins.ts";
@@ -36,6 +37,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   joins: inCluster((cluster, runs) => measureJoins(cluster.lab, cluster.coordinator, runs), 0),
   healing: measureHealing,
   compose: (_lab, runs) => measureCompose(runs),
+  dashboard: measureDashboard,
   names: (_lab, runs) => measureNames(runs),
   packets: measurePackets,
   routes: inCluster(measureRoutes),

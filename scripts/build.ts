@@ -11,6 +11,7 @@ import { isBuiltin } from "node:module";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { type Assets, bundlePage } from "../src/dashboard/assets.ts";
 import pinned from "./bun-runtimes.json" with { type: "json" };
 import { renderLicenses } from "./licenses.ts";
 
@@ -47,6 +48,16 @@ const withoutNativeParts: Bun.BunPlugin = {
     }));
   },
 };
+
+/** The binary has no sources to bundle the dashboard's page from, so it gets the result. */
+function withPage(assets: Assets): Bun.BunPlugin {
+  const contents = `export const loadAssets = async () => (${JSON.stringify(assets)});`;
+  return {
+    name: "with the page of the dashboard",
+    setup: (builder) =>
+      void builder.onLoad({ filter: /\/src\/dashboard\/assets\.ts$/ }, () => ({ contents, loader: "js" })),
+  };
+}
 
 type Target = { readonly name: string; readonly bunTarget: Bun.Build.CompileTarget; readonly runtime: string };
 
@@ -106,6 +117,7 @@ async function build(target: Target, out: string, inputs: string): Promise<strin
 /** Compiles to a path; says why it could not, or why the result must not be used. */
 async function compile(target: Target, unfinished: string, licenses: string): Promise<string | undefined> {
   const isOwnKind = target.name === `${process.platform}-${process.arch}`;
+  const page = await bundlePage();
   const built = await Bun.build({
     root: ROOT,
     entrypoints: ENTRIES.map((entry) => join(ROOT, entry)),
@@ -119,7 +131,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
     compile: { target: target.bunTarget, outfile: unfinished, ...NOTHING_FROM_THE_FOLDER },
     // packages that ask where they lie would be told this folder: the same sources give the same bytes anywhere
     define: { __dirname: '"/davit"', __filename: '"/davit/davit.js"' },
-    plugins: [withoutNativeParts],
+    plugins: [withoutNativeParts, withPage(page.assets)],
     metafile: true,
     throw: false,
   });
@@ -132,7 +144,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
   const outside = importsFromOutside(built.metafile);
   if (outside.length > 0) return `these imports would be looked up in the user's folder: ${outside.join(", ")}`;
   await chmod(unfinished, 0o755);
-  await writeFile(licenses, await renderLicenses(ROOT, Object.keys(built.metafile?.inputs ?? {})));
+  await writeFile(licenses, await renderLicenses(ROOT, [...Object.keys(built.metafile?.inputs ?? {}), ...page.inputs]));
   return await checkRuntime(target);
 }
 

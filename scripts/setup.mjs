@@ -17,6 +17,7 @@ const OLDEST_NODE = [20, 19];
 const COMMANDS = [
   ["strace", "strace"],
   ["flock", "util-linux"],
+  ["chromium", "chromium"],
 ];
 
 function fail(message) {

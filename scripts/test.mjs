@@ -18,11 +18,13 @@ const TOOLS = [
   { name: "format", argv: ["oxfmt", "--check"] },
   { name: "lint", argv: ["oxlint"] },
   { name: "types", argv: ["tsc", "--noEmit"] },
+  { name: "page types", argv: ["tsc", "--project", "src/dashboard/page"] },
   { name: "unused", argv: ["knip", "--no-progress"] },
 ];
 /** A file of tests belongs to the last one whose folder it is in. Each runs with the commands that it names. */
 const SUITES = [
   { name: "unit", config: "vitest.config.ts", folder: "", runsWith: ["check", "all"] },
+  { name: "browser", config: "vitest.browser.config.ts", folder: "test/browser", runsWith: ["all"] },
   { name: "lab", config: "vitest.lab.config.ts", folder: "test/lab", runsWith: ["all"] },
   { name: "simulation", config: "vitest.sim.config.ts", folder: "test/sim/long", runsWith: ["long"] },
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },

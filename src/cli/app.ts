@@ -6,6 +6,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { badArguments } from "./bad-arguments.ts";
 import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import type { CliContext, Commands } from "./context.ts";
+import { dashboard } from "./dashboard.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import { FUNCTION_COMMANDS } from "./function/verbs.ts";
 import { helpFlags } from "./help.ts";
@@ -78,6 +79,7 @@ function rootRoutes() {
       deploy,
       ps,
       top,
+      dashboard,
       lookup,
       node: noun("manage nodes: add, drain, remove", NODE_COMMANDS),
       stack: noun("manage stacks, the services of Compose files", STACK_COMMANDS),

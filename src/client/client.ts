@@ -108,6 +108,8 @@ function streams(transport: Transport) {
     jobLogs: logsOf("/v1/jobs/{ref}/logs"),
     accessLog: logsOf("/v1/services/{ref}/access-log"),
     taskLogs: logsOf("/v1/tasks/{ref}/logs"),
+    follow: (route, input, signal) =>
+      listen(transport, { method: "GET", path: pathOf(route.slice("GET ".length), input), signal }),
     exec: (ref, query) => openExec(transport, ref, query),
     progress: (serviceIds, options = {}, signal) =>
       progress(transport, serviceIds, options.waitMonitor ?? false, signal),

@@ -1,11 +1,12 @@
 // The surface of the API's client. Types only.
 
-import type { Answer, Input, JsonRoute } from "../contract/api.ts";
+import type { Answer, Api, Input, JsonRoute } from "../contract/api.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "../contract/nodes.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogMessage } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import type { ExecQuery, ExecStream } from "./exec.ts";
+import type { ServerEvent } from "./sse.ts";
 
 export type LogQuery = {
   readonly follow?: boolean;
@@ -60,6 +61,12 @@ export interface DavitClient extends Ask {
   jobLogs(ref: string, query?: LogQuery & { readonly run?: number }, signal?: AbortSignal): AsyncIterable<LogMessage>;
   accessLog(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   taskLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
+  /** The events of any stream as they are, for passing them on. */
+  follow<R extends keyof Api & `GET ${string}`>(
+    route: R,
+    input: Input<R>,
+    signal?: AbortSignal,
+  ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
   /** The progress of services (ids; a removed service is still followed by its id) on each change; ends when all are done. */
   progress(

@@ -23,7 +23,8 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ["core/model"],
   api: [...BELOW_ADAPTERS, "auth", "contract", "images"],
   client: BELOW_ADAPTERS,
-  cli: [...BELOW_ADAPTERS, "client", "compose", "kubernetes", "ssh", "images"],
+  dashboard: [...BELOW_ADAPTERS, "client", "compose"],
+  cli: [...BELOW_ADAPTERS, "client", "compose", "dashboard", "kubernetes", "ssh", "images"],
   coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images"],
   "workers/agent": [...BELOW_ADAPTERS, "auth", "images"],
   "workers/store": [...BELOW_ADAPTERS, "store", "migrations"],
@@ -37,6 +38,8 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
 const FOR_THE_AGENT = /^src\/auth\/(verifier|claims|seal)\.ts$/;
 /** Values of the contract that everybody may load, because this file loads nothing. */
 const WORDS = "src/contract/words.ts";
+/** The dashboard writes sizes and times as the command line does. */
+const UNITS = "src/cli/render/units.ts";
 /** Packages that core may use: none. */
 const PURE_MODULES = new Set(["core", "core/model"]);
 /** Files of the project's top that anyone may read. */
@@ -74,7 +77,7 @@ export function violations({ path, text }: Source): readonly string[] {
 function violationOf(path: string, module: string, allowed: readonly string[], specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
   const target = normalize(join(dirname(path), specifier));
-  if (COMMON.has(target) || target === WORDS) return undefined;
+  if (COMMON.has(target) || target === WORDS || (module === "dashboard" && target === UNITS)) return undefined;
   if (ADAPTERS.test(target) && module !== moduleOf(target))
     return ROOTS.has(path) ? undefined : "only composition roots construct adapters";
   const other = moduleOf(target);

@@ -5,7 +5,8 @@ import { join, relative } from "node:path";
 
 export const ROOT = join(import.meta.dirname, "..", "..");
 const NOT_OURS = new Set(["node_modules", ".git", "dist", "coverage"]);
-const TEXT = /\.(ts|mjs|sh|py|sql|md|json|ya?ml|cgi)$|(^|\/)(lab[a-z-]*|serve|run|LICENSE|\.npmrc|\.gitignore)$/;
+const TEXT =
+  /\.(tsx?|css|html|mjs|sh|py|sql|md|json|ya?ml|cgi)$|(^|\/)(lab[a-z-]*|serve|run|LICENSE|\.npmrc|\.gitignore)$/;
 
 export type Source = { readonly path: string; readonly text: string };
 
@@ -26,5 +27,5 @@ function walk(folder: string): readonly string[] {
 
 /** TypeScript that people wrote; declarations of other tools' files apart. */
 export function isCode(path: string): boolean {
-  return /^(src|workers|test|scripts|bench)\/.*\.ts$/.test(path) && !path.endsWith(".d.ts");
+  return /^(src|workers|test|scripts|bench)\/.*\.tsx?$/.test(path) && !path.endsWith(".d.ts");
 }

@@ -67,7 +67,7 @@ export const RULES: readonly Rule[] = [
   {
     name: "has a kebab-case name",
     on: isCode,
-    fault: (_, path) => (/(^|\/)[a-z0-9]+(-[a-z0-9]+)*(\.test)?\.ts$/.test(path) ? undefined : path),
+    fault: (_, path) => (/(^|\/)[a-z0-9]+(-[a-z0-9]+)*(\.test)?\.tsx?$/.test(path) ? undefined : path),
   },
   never("leaves nothing to do later", LATER, (path) => isCode(path) || path.endsWith(".sql"), true),
   never("has no any", /(:|\bas|<|,)\s*any\b(?!\w)\s*([;,)=>[\]|&]|$)/),
@@ -76,7 +76,10 @@ export const RULES: readonly Rule[] = [
     /^\s*(export\s+)?(declare\s+)?(const\s+enum|enum|namespace)\s+\w|^\s*@\w+(\(.*\))?$/,
   ),
   never("has no default export", /^export default\b/),
-  never("imports with the file's ending", /from "\.[^"]*(?<!\.(ts|sql|json))"/),
+  never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|sql|json))"/),
+  never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
+    path.startsWith("src/dashboard/"),
+  ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
     "waits for ports only where the simulator runs it",

@@ -1,0 +1,101 @@
+// Plans and deploys a Compose file from the dashboard. People paste files of strangers there, so the loader sees only what came with the file:
+// no file or variable of this machine, and no program is run for a secret or a build.
+
+import { renderWarnings } from "../compose/diagnostics.ts";
+import { type Loaded, loadStack } from "../compose/load.ts";
+import type { ReadFile } from "../compose/tree/disk.ts";
+import { parseEnvFile } from "../compose/tree/env-file.ts";
+import { get, type Problem, written } from "../compose/tree/node.ts";
+import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
+import type { DeployView } from "../contract/stacks.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
+import type { Upload } from "../dashboard/protocol.ts";
+import { hashBytes } from "./compose-disk.ts";
+import type { CliContext } from "./context.ts";
+import { atLines } from "./stack/at-lines.ts";
+import { readSecrets } from "./stack/secrets.ts";
+
+/** Where the uploaded files seem to be. */
+const DIRECTORY = "/upload";
+const NOT_UPLOADED =
+  "the dashboard reads nothing on this machine. Add it under 'More files', or use davit deploy for folders";
+const RUNS_A_PROGRAM = "needs a program on this machine, and the dashboard runs none: use davit deploy";
+
+/** The plan; carried out if the upload is confirmed and the stack is still as it was. */
+export async function deployUpload(context: CliContext, upload: Upload): Promise<DeployView> {
+  const { stack, merged, builds = [], secrets = [], problems, warnings } = await load(context, upload);
+  if (stack === undefined || merged === undefined) throw refusal(problems);
+  const programs = secrets.filter(({ from }) => from.kind !== "value");
+  if (programs.length > 0) throw refusal(programs.map(({ at, path }) => ({ at, path, message: RUNS_A_PROGRAM })));
+  if (stack.services.length === 0)
+    throw new DavitError("invalid_input", "no service is active: each has a profile", {
+      wayOut: "set COMPOSE_PROFILES under 'Variables'",
+    });
+  const body = secrets.length === 0 ? stack : { ...stack, secrets: await readSecrets(context, secrets) };
+  const client = await context.client();
+  const put = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
+    client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun }, ifMatch === undefined ? {} : { ifMatch }).catch(
+      (error: unknown) => Promise.reject(atLines(error, stack.name, merged)),
+    );
+  const plan = await put(true);
+  const unbuilt = builds.map(
+    ({ service }) => `${service}: the dashboard builds nothing, and uses the image of the last davit deploy --build`,
+  );
+  if (upload.confirmed === undefined)
+    return { ...plan, warnings: [...renderWarnings(warnings), ...unbuilt, ...plan.warnings] };
+  if (upload.confirmed.index !== plan.index)
+    throw new DavitError("out_of_sequence", `cannot deploy ${stack.name}: it has changed since the plan was made`, {
+      wayOut: "show the plan again",
+    });
+  return await put(false, plan.index);
+}
+
+async function load(context: CliContext, { name, compose, variables, files }: Upload): Promise<Loaded> {
+  if (name !== "" && !isStackName(name))
+    throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { wayOut: STACK_NAME_RULE });
+  const { values, problems, warnings } = parseEnvFile(variables, {});
+  if (problems.length > 0) throw refusal(problems.map(inVariables));
+  const dotEnv = { name: ".env", data: Buffer.from(variables).toString("base64") };
+  const loaded = loadStack({
+    files: [{ name: "compose.yaml", text: compose }],
+    directory: DIRECTORY,
+    variables: { values, origins: Object.fromEntries(Object.keys(values).map((key) => [key, ".env"])) },
+    profiles: (values["COMPOSE_PROFILES"] ?? "").split(",").filter((profile) => profile !== ""),
+    read: readerOf(variables === "" ? files : [dotEnv, ...files]),
+    // the bundler would follow imports to files of this machine
+    bundle: () => ({ files: new Map(), problems: [{ message: RUNS_A_PROGRAM }], warnings: [] }),
+    hash: hashBytes,
+    nextTick: await context.calendar(),
+    ...(name === "" ? {} : { name }),
+  });
+  const isNamed =
+    name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || written(get(loaded.merged, "name")) !== undefined;
+  if (loaded.stack !== undefined && !isNamed)
+    throw new DavitError("invalid_input", "the stack has no name", {
+      wayOut: "fill in 'Stack name', or add name: to the file",
+    });
+  return { ...loaded, warnings: [...warnings.map(inVariables), ...loaded.warnings] };
+}
+
+/** What was not uploaded is an error, not missing: a missing folder would become an empty volume. */
+function readerOf(files: Upload["files"]): ReadFile {
+  return (path) => {
+    const file = files.find(({ name }) => path === `${DIRECTORY}/${name}`);
+    if (file === undefined) return { kind: "failed", reason: NOT_UPLOADED };
+    const bytes = Buffer.from(file.data, "base64");
+    if (bytes.length > MAX_FILE_BYTES) return { kind: "large", size: bytes.length };
+    // browsers do not tell the mode of a file
+    return { kind: "file", bytes, isExecutable: bytes.toString("latin1", 0, 2) === "#!" };
+  };
+}
+
+function inVariables({ line, message }: { readonly line: number; readonly message: string }): Problem {
+  return { at: { file: "Variables", line, column: 1 }, path: "", message };
+}
+
+function refusal(problems: readonly Problem[]): DavitError {
+  return new DavitError("invalid_input", "cannot deploy this file; nothing was changed", {
+    details: problems.map(({ at, path, message }) => ({ at, where: path, message })),
+  });
+}

@@ -1,0 +1,59 @@
+// davit dashboard: serves the dashboard on this machine until Ctrl-C.
+
+import { buildCommand } from "@stricli/core";
+import { type CliContext, note, say } from "./context.ts";
+
+type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
+
+export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
+  docs: {
+    brief: "open the dashboard in the browser",
+    fullDescription:
+      "Serves the dashboard at 127.0.0.1 and opens it in the browser. It reaches the coordinator like every other command, and has the same rights. Each printed link logs in one browser. Ctrl-C ends the dashboard and all its logins.",
+  },
+  parameters: {
+    flags: {
+      port: {
+        kind: "parsed",
+        parse: parsePort,
+        optional: true,
+        brief: "port on 127.0.0.1 (default: a free one)",
+        placeholder: "PORT",
+      },
+      noOpen: { kind: "boolean", brief: "only print the link, start no browser", default: false },
+    },
+  },
+  async func({ port = 0, noOpen }) {
+    const client = await this.client();
+    // a wrong address or token is reported here, not in the browser
+    await client("GET /v1/version");
+    const [{ serveDashboard }, { loadAssets }, { deployUpload }, { openBrowser }] = await Promise.all([
+      import("../dashboard/server.ts"),
+      import("../dashboard/assets.ts"),
+      import("./dashboard-deploy.ts"),
+      import("./dashboard-browser.ts"),
+    ]);
+    const served = serveDashboard({
+      client,
+      deploy: (upload) => deployUpload(this, upload),
+      assets: await loadAssets(),
+      port,
+      onLogin: () => {
+        removeLinkFile?.();
+        note(this, "a browser has logged in. The link for another one:");
+        say(this, served.link());
+      },
+    });
+    note(this, "the dashboard runs until you press Ctrl-C. This link logs in one browser:");
+    say(this, served.link());
+    const removeLinkFile = noOpen ? undefined : openBrowser(this, served.link());
+    await new Promise<void>((resolve) => void this.onInterrupt(resolve));
+    removeLinkFile?.();
+    served.stop();
+  },
+});
+
+function parsePort(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= 65_535) return Number(text);
+  throw new Error(`'${text}' is not a port: write a number from 1 to 65535`);
+}

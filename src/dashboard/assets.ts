@@ -1,0 +1,38 @@
+// The files of the page, bundled from page/. Run from source, davit bundles them when the dashboard starts. For the binary, scripts/build.ts
+// replaces this module with its result.
+
+import { basename, join } from "node:path";
+
+/** By path. `gzip` is base64. */
+export type Assets = Readonly<Record<string, { readonly type: string; readonly gzip: string }>>;
+
+const PAGE = join(import.meta.dirname, "page");
+const BUNDLED = ["main.tsx", "terminal-frame.ts", "style.css", "graphs.css", "terminal.css"];
+const COPIED = ["index.html", "terminal.html", "icon.svg"];
+
+export async function loadAssets(): Promise<Assets> {
+  return (await bundlePage()).assets;
+}
+
+/** `inputs`: the files that went into it, for the list of licenses. */
+export async function bundlePage(): Promise<{ readonly assets: Assets; readonly inputs: readonly string[] }> {
+  const { outputs, metafile } = await Bun.build({
+    entrypoints: BUNDLED.map((name) => join(PAGE, name)),
+    target: "browser",
+    minify: true,
+    splitting: true,
+    metafile: true,
+    jsx: { runtime: "automatic", importSource: "preact", development: false },
+    define: { "process.env.NODE_ENV": '"production"' },
+  });
+  const entries = await Promise.all([
+    ...outputs.map((output) => packed(basename(output.path), output)),
+    ...COPIED.map((name) => packed(name, Bun.file(join(PAGE, name)))),
+  ]);
+  return { assets: Object.fromEntries(entries), inputs: Object.keys(metafile?.inputs ?? {}) };
+}
+
+async function packed(name: string, blob: Blob): Promise<readonly [string, Assets[string]]> {
+  const gzip = Buffer.from(Bun.gzipSync(await blob.arrayBuffer(), { level: 9 })).toString("base64");
+  return [`/${name}`, { type: blob.type, gzip }];
+}

@@ -1,0 +1,65 @@
+// The cluster as the page knows it: the events of GET /v1/watch, added up. Pure.
+
+import type { CertificateView } from "../../contract/ingress.ts";
+import type { JobView } from "../../contract/jobs.ts";
+import type { NodeView } from "../../contract/nodes.ts";
+import type { RolloutView } from "../../contract/rollouts.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import type { TaskView } from "../../contract/tasks.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import type { WatchState } from "../../contract/watch.ts";
+
+export type Cluster = {
+  readonly nodes: ReadonlyMap<string, NodeView>;
+  readonly services: ReadonlyMap<string, ServiceView>;
+  readonly tasks: ReadonlyMap<string, TaskView>;
+  /** By the id of their service, like rollouts. */
+  readonly tasksOf: ReadonlyMap<string, readonly TaskView[]>;
+  readonly rollouts: ReadonlyMap<string, RolloutView>;
+  readonly jobs: ReadonlyMap<string, JobView>;
+  readonly volumes: ReadonlyMap<string, VolumeView>;
+  readonly certificates: ReadonlyMap<string, CertificateView>;
+};
+
+/** `before` is undefined for the first event of a stream. */
+export function applied(before: Cluster | undefined, state: WatchState): Cluster {
+  const set = state.tasks?.set.map((task) => withLastFailure(task, before?.tasks.get(task.id))) ?? [];
+  const tasks = merged(before?.tasks, state.tasks && { ...state.tasks, set }, "id");
+  return {
+    nodes: merged(before?.nodes, state.nodes, "id"),
+    services: merged(before?.services, state.services, "id"),
+    tasks,
+    tasksOf: Map.groupBy(tasks.values(), ({ serviceId }) => serviceId),
+    rollouts: merged(before?.rollouts, state.rollouts, "serviceId"),
+    jobs: merged(before?.jobs, state.jobs, "id"),
+    volumes: merged(before?.volumes, state.volumes, "id"),
+    certificates: merged(before?.certificates, state.certificates, "name"),
+  };
+}
+
+function merged<Key extends string, View extends Readonly<Record<Key, string>>>(
+  before: ReadonlyMap<string, View> | undefined,
+  change: { readonly set: readonly View[]; readonly removed: readonly string[] } | undefined,
+  key: Key,
+): ReadonlyMap<string, View> {
+  if (change === undefined) return before ?? new Map();
+  const after = new Map(before);
+  for (const removed of change.removed) after.delete(removed);
+  for (const view of change.set) after.set(view[key], view);
+  return after;
+}
+
+/** Each new attempt starts without a reason. The last one stays until the task is healthy, so that people can read it. */
+function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView {
+  const isTrying = task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
+  if (before === undefined || !isTrying || task.reason !== "") return task;
+  const { reason, lastOutput } = before;
+  return { ...task, reason, ...(lastOutput === undefined ? {} : { lastOutput }) };
+}
+
+const ORDER = new Intl.Collator("en", { numeric: true });
+
+/** web.2 comes before web.10. */
+export function byName<View extends { readonly name: string }>(views: Iterable<View>): readonly View[] {
+  return [...views].sort((a, b) => ORDER.compare(a.name, b.name));
+}

@@ -1,0 +1,56 @@
+// The state of a task, service, node or run in a word and a colour. Pure.
+
+import type { RunView } from "../../contract/jobs.ts";
+import type { NodeView } from "../../contract/nodes.ts";
+import type { RolloutView } from "../../contract/rollouts.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import type { TaskView } from "../../contract/tasks.ts";
+import type { Cluster } from "./cluster.ts";
+
+export type Tone = "good" | "busy" | "warn" | "bad" | "quiet";
+export type Status = readonly [tone: Tone, word: string];
+
+export function taskStatus(task: TaskView): Status {
+  const { state, healthy } = task;
+  if (state === "failed" || state === "rejected") return ["bad", state];
+  if (state === "complete" || state === "shutdown") return ["quiet", state];
+  if (task.unseenSince !== undefined) return ["warn", "unreachable"];
+  if (task.desired !== "running") return ["quiet", "stopping"];
+  if (state !== "running") return [state === "pending" ? "warn" : "busy", state];
+  if (healthy === undefined) return ["busy", "starting"];
+  return healthy ? ["good", "healthy"] : ["bad", "unhealthy"];
+}
+
+export function isPaused({ state }: RolloutView): boolean {
+  return state === "paused" || state === "rollback_paused";
+}
+
+export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
+  const { id, healthy, desired } = service;
+  const rollout = cluster.rollouts.get(id);
+  if (healthy < desired && service.problem !== undefined) return healthy === 0 ? ["bad", "down"] : ["warn", "degraded"];
+  if (rollout?.isUnderWay === true) {
+    if (isPaused(rollout)) return ["warn", "update paused"];
+    return ["busy", rollout.strategy === "rollback" ? "rolling back" : "updating"];
+  }
+  if (service.maintenance === true) return ["warn", "maintenance"];
+  if (desired === 0) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
+  if (healthy >= desired) return ["good", "healthy"];
+  const tasks = cluster.tasksOf.get(id);
+  if (tasks === undefined || tasks.every(({ state }) => state === "pending")) return ["warn", "waiting"];
+  return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];
+}
+
+export function nodeStatus({ presence, availability, message }: NodeView): Status {
+  if (presence === "joining") return ["busy", presence];
+  if (presence !== "ready") return [presence === "silent" ? "warn" : "bad", presence];
+  if (message !== "") return ["warn", "has a problem"];
+  if (availability === "active") return ["good", presence];
+  return ["quiet", availability === "drain" ? "drained" : "paused"];
+}
+
+const RUN_TONES = { running: "busy", succeeded: "good", failed: "bad", cancelled: "quiet", skipped: "quiet" } as const;
+
+export function runStatus(run: RunView | undefined): Status {
+  return run === undefined ? ["quiet", "not run yet"] : [RUN_TONES[run.state], run.state];
+}

@@ -1,0 +1,110 @@
+// Every change is confirmed in a dialog that says what will happen, and shows why it was refused. The dialog belongs to the whole page: it stays
+// open when the part that opened it goes away.
+
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Failure } from "../protocol.ts";
+import { Failed } from "./parts.tsx";
+import { Store, useStore } from "./store.ts";
+
+const TOAST_MS = 5_000;
+
+export type Change = {
+  /** On the button that opens the dialog, and on the one that confirms unless there is `confirm`. */
+  readonly verb: string;
+  readonly confirm?: string;
+  readonly subject: string;
+  readonly effect: string;
+  readonly fields?: ComponentChildren;
+  /** `field` gives the text of a field by its name. */
+  readonly run: (field: (name: string) => string) => Promise<unknown>;
+};
+
+const changeStore = new Store<Change | undefined>(undefined);
+export const toastStore = new Store("");
+
+export function ChangeButton({ change, isMain }: { readonly change: Change; readonly isMain?: boolean }): VNode {
+  return (
+    <button class={isMain === true ? "main" : ""} onClick={() => changeStore.set(change)}>
+      {change.verb}
+    </button>
+  );
+}
+
+export function Dialogs(): VNode {
+  const change = useStore(changeStore);
+  const toast = useStore(toastStore);
+  useEffect(() => {
+    const timer = setTimeout(() => toastStore.set(""), TOAST_MS);
+    return () => clearTimeout(timer);
+  }, [toast]);
+  return (
+    <>
+      {change && <Dialog key={change} change={change} />}
+      <div role="status">{toast && <p class="toast">{toast}</p>}</div>
+    </>
+  );
+}
+
+type Submission = {
+  readonly isBusy: boolean;
+  readonly failure: Failure | undefined;
+  readonly submit: (work: () => Promise<void>) => void;
+};
+
+/** Runs one piece of work at a time, and keeps why the last one failed. */
+export function useSubmission(): Submission {
+  const [{ isBusy, failure }, set] = useState<{ isBusy: boolean; failure?: Failure }>({ isBusy: false });
+  const submit: Submission["submit"] = (work) => {
+    if (isBusy) return;
+    set({ isBusy: true });
+    work().then(
+      () => set({ isBusy: false }),
+      (why: Failure) => set({ isBusy: false, failure: why }),
+    );
+  };
+  return { isBusy, failure, submit };
+}
+
+function Dialog({ change }: { readonly change: Change }): VNode {
+  const { verb, confirm = verb, subject, effect, fields, run } = change;
+  const dialog = useRef<HTMLDialogElement>(null);
+  const { isBusy, failure, submit } = useSubmission();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const send = async (form: FormData): Promise<void> => {
+    await run((name) => (form.get(name) as string | null) ?? "").catch((why: Failure) => {
+      // the user has closed it while waiting
+      if (dialog.current === null) toastStore.set(why.message);
+      throw why;
+    });
+    toastStore.set(`${verb}: accepted for ${subject}`);
+    dialog.current?.close();
+  };
+  return (
+    <dialog
+      ref={dialog}
+      aria-labelledby="change"
+      onClose={() => changeStore.value === change && changeStore.set(undefined)}
+    >
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          submit(() => send(new FormData(event.currentTarget)));
+        }}
+      >
+        <h2 id="change">
+          {verb}: {subject}
+        </h2>
+        <p>{effect}</p>
+        {fields}
+        <Failed failure={failure} />
+        <div class="row end">
+          <button type="button" onClick={() => dialog.current?.close()}>
+            {isBusy ? "Close" : "Cancel"}
+          </button>
+          <button class="main">{isBusy ? "Waiting for the coordinator…" : confirm}</button>
+        </div>
+      </form>
+    </dialog>
+  );
+}

@@ -1,0 +1,164 @@
+// Graphs of a service or node. The past is asked once; the figures of the live stream continue it.
+
+import type { VNode } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import UPlot from "uplot";
+import { bytes } from "../../cli/render/units.ts";
+import { type Figure, pointsOf, type Point, withPoint } from "../model/series.ts";
+import { usageStore, useAnswer } from "./live.ts";
+import { percent, Waiting } from "./parts.tsx";
+import { useStore } from "./store.ts";
+
+/** `least`: the axis reaches at least so high, so that noise stays flat. */
+type Graph = {
+  readonly title: string;
+  readonly lines: readonly (readonly [Figure, label: string])[];
+  readonly render: (value: number) => string;
+  readonly least: number;
+  readonly isBinary?: true;
+};
+
+const GRAPHS: readonly Graph[] = [
+  { title: "CPU", lines: [["cpuCores", "of one core"]], render: percent, least: 0.02 },
+  { title: "Memory", lines: [["memoryBytes", "used"]], render: bytes, least: 1_048_576, isBinary: true },
+  {
+    title: "Requests",
+    lines: [
+      ["requestsPerSecond", "all"],
+      ["errorsPerSecond", "errors"],
+    ],
+    render: (value) => `${Number(value.toFixed(1))}/s`,
+    least: 1,
+  },
+  {
+    title: "Network",
+    lines: [
+      ["receivedBytesPerSecond", "in"],
+      ["sentBytesPerSecond", "out"],
+    ],
+    render: (value) => `${bytes(value)}/s`,
+    least: 1_024,
+    isBinary: true,
+  },
+];
+const RANGES = { "15 min": 900, "1 h": 3_600, "6 h": 21_600, "24 h": 86_400 };
+/** These can be read on light and on dark. */
+const COLORS = { lines: ["#3b82f6", "#dd6b20"], text: "#7b8494", grid: "#7b849430" };
+const HEIGHT = 160;
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
+const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle: "h23" });
+
+document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/graphs.css" }));
+
+export function Graphs({ kind, id }: { readonly kind: "service" | "node"; readonly id: string }): VNode {
+  const [seconds, setSeconds] = useState(RANGES["15 min"]);
+  const { value, failure } = useAnswer("GET /v1/usage/history", { [kind]: id, seconds });
+  const usage = useStore(usageStore);
+  const [points, setPoints] = useState<readonly Point[]>([]);
+  useEffect(() => value && setPoints(pointsOf(value)), [value]);
+  useEffect(() => {
+    if (usage === undefined || value === undefined) return;
+    const point = { ...usage[`${kind}s`].find((each) => each.id === id), atSeconds: Date.parse(usage.at) / 1_000 };
+    setPoints((before) => withPoint(before, point, seconds));
+  }, [usage, value]);
+  const measured = GRAPHS.filter(({ lines }) =>
+    lines.some(([figure]) => points.some((point) => point[figure] !== undefined)),
+  );
+  return (
+    <>
+      <div class="row section">
+        <h2>Usage</h2>
+        <span class="row">
+          {Object.entries(RANGES).map(([label, range]) => (
+            <button aria-pressed={range === seconds} onClick={() => setSeconds(range)}>
+              {label}
+            </button>
+          ))}
+        </span>
+      </div>
+      {value === undefined ? (
+        <Waiting failure={failure} what="the graphs" />
+      ) : (
+        measured.length === 0 && <p class="empty">Nothing was measured in this time.</p>
+      )}
+      <div class="graphs">
+        {measured.map((graph) => (
+          <Plot key={graph.title} graph={graph} points={points} seconds={seconds} />
+        ))}
+      </div>
+    </>
+  );
+}
+
+function Plot({
+  graph,
+  points,
+  seconds,
+}: {
+  readonly graph: Graph;
+  readonly points: readonly Point[];
+  readonly seconds: number;
+}): VNode {
+  const box = useRef<HTMLDivElement>(null);
+  const plot = useRef<UPlot>(null);
+  useLayoutEffect(() => {
+    const element = box.current;
+    if (element === null) return undefined;
+    const made = new UPlot(optionsOf(graph, element.clientWidth, seconds), [[]], element);
+    const observer = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
+    observer.observe(element);
+    plot.current = made;
+    return () => (observer.disconnect(), made.destroy());
+  }, [seconds]);
+  const columns = graph.lines.map(([figure]) => points.map((point) => point[figure] ?? null));
+  useLayoutEffect(
+    () => plot.current?.setData([points.map(({ atSeconds }) => atSeconds), ...columns]),
+    [points, seconds],
+  );
+  const peak = columns.flat().reduce<number>((most, value) => Math.max(most, value ?? 0), 0);
+  return (
+    <figure class="panel">
+      <figcaption class="row apart">
+        <b>{graph.title}</b>
+        <span class="dim">peak {graph.render(peak)}</span>
+      </figcaption>
+      <div ref={box} />
+    </figure>
+  );
+}
+
+function optionsOf({ lines, render, least, isBinary }: Graph, width: number, seconds: number): UPlot.Options {
+  const axis = { stroke: COLORS.text, grid: { stroke: COLORS.grid, width: 1 }, ticks: { show: false } };
+  // without a pointer on the graph, the legend has the newest values
+  const legend =
+    (show: (value: number) => string): UPlot.Series.Value =>
+    (plot, _value, line, at) => {
+      const value = plot.data[line]?.at(at ?? -1);
+      return typeof value === "number" ? show(value) : "–";
+    };
+  const clock = (at: number): string => CLOCK.format(at * 1_000);
+  return {
+    width,
+    height: HEIGHT,
+    cursor: { y: false, drag: { x: false }, sync: { key: "usage" } },
+    scales: {
+      x: { range: ({ data }) => [(data[0].at(-1) ?? 0) - seconds, data[0].at(-1) ?? 0] },
+      y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] },
+    },
+    axes: [
+      { ...axis, size: 26, space: 70, values: (_plot, ticks) => ticks.map(clock) },
+      { ...axis, size: 66, values: (_plot, ticks) => ticks.map(render), ...(isBinary && { incrs: POWERS_OF_TWO }) },
+    ],
+    series: [
+      { label: "at", value: legend(clock) },
+      ...lines.map(([, label], at) => ({
+        label,
+        value: legend(render),
+        stroke: `${COLORS.lines[at]}`,
+        fill: `${COLORS.lines[at]}20`,
+        width: 1.5,
+        points: { size: 3 },
+      })),
+    ],
+  };
+}

@@ -1,0 +1,121 @@
+// Jobs: the list, and one job with its runs and their logs.
+
+import type { VNode } from "preact";
+import { duration, shortImage } from "../../cli/render/units.ts";
+import type { JobView } from "../../contract/jobs.ts";
+import { byName } from "../model/cluster.ts";
+import { runStatus } from "../model/status.ts";
+import { ChangeButton } from "./dialog.tsx";
+import { Logs } from "./lazy-parts.ts";
+import { mayChange, useAnswer } from "./live.ts";
+import { Notices } from "./notices.tsx";
+import { Badge, Facts, Heading, href, Link, Missing, type PageProps, Waiting, When } from "./parts.tsx";
+import { ask } from "./socket.ts";
+import { Table } from "./table.tsx";
+import { TaskTable } from "./tasks.tsx";
+
+export function Jobs(props: PageProps): VNode {
+  const { cluster, name } = props;
+  const jobs = byName(cluster.jobs.values());
+  const named = jobs.find((job) => job.name === name);
+  if (name !== "") return named === undefined ? <Missing what={`job ${name}`} /> : <JobPage {...props} job={named} />;
+  return (
+    <>
+      <Heading title="Jobs" />
+      <Notices cluster={cluster} page="jobs" />
+      <Table
+        of="jobs"
+        hint="A service with x-davit.schedule is one."
+        rows={jobs}
+        keyOf={(job) => job.name}
+        columns={{
+          Job: (job) => <Link page="jobs" name={job.name} />,
+          "Last run": ({ lastRun }) => (
+            <>
+              <Badge status={runStatus(lastRun)} /> <When at={lastRun?.createdAt} />
+            </>
+          ),
+          Starts: startOf,
+          "Next run": nextOf,
+          Actions: (job) => <JobButtons job={job} />,
+        }}
+      />
+    </>
+  );
+}
+
+function startOf({ schedule, after }: JobView): string {
+  if (schedule !== undefined) return `${schedule.cron} (${schedule.timezone})`;
+  return after.length > 0 ? `after ${after.join(", ")}` : "when deployed";
+}
+
+function nextOf({ suspended, nextRunAt }: JobView): VNode | false {
+  return suspended ? <Badge status={["warn", "suspended"]} /> : nextRunAt !== undefined && <When at={nextRunAt} />;
+}
+
+function JobButtons({ job }: { readonly job: JobView }): VNode | null {
+  if (!mayChange(job)) return null;
+  const button = (action: "run" | "suspend" | "resume", verb: string, effect: string): VNode => (
+    <ChangeButton
+      change={{ verb, subject: job.name, effect, run: () => ask(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }) }}
+    />
+  );
+  return (
+    <span class="row tight">
+      {button("run", "Run now", "davit starts a run of this job.")}
+      {job.suspended
+        ? button("resume", "Resume", "Scheduled runs start again. Missed ones are left out.")
+        : button("suspend", "Suspend", "No scheduled runs start. An active run continues.")}
+    </span>
+  );
+}
+
+function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobView }): VNode {
+  const { value, failure } = useAnswer("GET /v1/jobs/{ref}", { ref: job.id }, job);
+  const run = Number(tab) || job.lastRun?.number;
+  return (
+    <>
+      <Heading title={name} status={runStatus(job.lastRun)}>
+        <JobButtons job={job} />
+        <a class="button" href={href("services", name, "settings")}>
+          Settings
+        </a>
+      </Heading>
+      <Facts facts={{ Image: shortImage(job.image), Starts: startOf(job), "Next run": nextOf(job) }} />
+      <Notices cluster={cluster} page="jobs" name={name} />
+      {job.active.length > 0 && <TaskTable tasks={cluster.tasksOf.get(job.id) ?? []} />}
+      <h2>Runs</h2>
+      {value === undefined ? (
+        <Waiting failure={failure} what="the runs" />
+      ) : (
+        <Table
+          of="runs"
+          rows={value.runs}
+          keyOf={({ number }) => number}
+          columns={{
+            Run: ({ number }) => number,
+            State: (each) => (
+              <>
+                <Badge status={runStatus(each)} /> {each.message}
+              </>
+            ),
+            Cause: ({ cause }) => cause,
+            Started: ({ createdAt }) => <When at={createdAt} />,
+            Took: ({ createdAt, endedAt }) => endedAt && duration(Date.parse(endedAt) - Date.parse(createdAt)),
+            Actions: ({ number }) => (
+              <a class="button" href={href("jobs", name, String(number))} aria-label={`Logs of run ${number}`}>
+                Logs
+              </a>
+            ),
+          }}
+        />
+      )}
+      {run !== undefined && (
+        <>
+          <h2>Logs of run {run}</h2>
+          <Logs key={job.active.includes(run)} of="jobs" id={job.id} run={run} />
+        </>
+      )}
+    </>
+  );
+}

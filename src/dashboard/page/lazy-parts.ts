@@ -1,0 +1,7 @@
+// The parts that bring a library. They load when needed, so that the first page stays small.
+
+import { lazy } from "./parts.tsx";
+
+export const Graphs = lazy("the graphs", async () => (await import("./graphs.tsx")).Graphs);
+export const Logs = lazy("the logs", async () => (await import("./logs.tsx")).Logs);
+export const Shell = lazy("the terminal", async () => (await import("./shell.tsx")).Shell);

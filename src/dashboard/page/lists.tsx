@@ -1,0 +1,172 @@
+// The pages that are one table each: volumes, certificates, events and the audit log.
+
+import type { VNode } from "preact";
+import { bytes } from "../../cli/render/units.ts";
+import type { EventView } from "../../contract/system.ts";
+import { byName, type Cluster } from "../model/cluster.ts";
+import { ChangeButton } from "./dialog.tsx";
+import { isAdmin, useAnswer, useStream } from "./live.ts";
+import { Notices } from "./notices.tsx";
+import { Badge, Failed, Heading, Link, Links, type PageProps, Waiting, When } from "./parts.tsx";
+import { ask } from "./socket.ts";
+import { Table } from "./table.tsx";
+import { TaskLinks } from "./tasks.tsx";
+
+/** The most that the API gives at once. */
+const ENTRIES = 1_000;
+const MOMENT = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
+
+export function Volumes({ cluster }: PageProps): VNode {
+  return (
+    <>
+      <Heading title="Volumes" />
+      <Notices cluster={cluster} page="volumes" />
+      <Table
+        of="volumes"
+        rows={byName(cluster.volumes.values()).filter(({ replicas }) => replicas === undefined)}
+        keyOf={({ name }) => name}
+        columns={{
+          Volume: ({ name }) => name,
+          "Data on": ({ nodes, transfer }) => (
+            <>
+              <Links page="nodes" names={nodes} />
+              {transfer && <Badge status={["busy", `moving to ${transfer.to}`]} />}
+            </>
+          ),
+          "Used by": ({ services = [] }) => <Links page="services" names={services} />,
+          "Second copy": ({ copy }) =>
+            copy === undefined ? (
+              "none"
+            ) : (
+              <>
+                on {copy.node}, {copy.at === undefined ? "not complete" : <When at={copy.at} />}
+              </>
+            ),
+          "Last backup": ({ backup }) =>
+            backup?.lastAt === undefined ? (
+              "none"
+            ) : (
+              <>
+                <When at={backup.lastAt} />
+                {backup.bytes !== undefined && `, ${bytes(backup.bytes)}`}
+              </>
+            ),
+          "Next backup": ({ backup }) =>
+            backup?.run === undefined ? (
+              <When at={backup?.nextAt} />
+            ) : (
+              <Badge status={["busy", `${backup.run.kind} runs`]} />
+            ),
+        }}
+      />
+    </>
+  );
+}
+
+export function Certificates({ cluster }: PageProps): VNode {
+  const effect = "davit asks for a new certificate now. Public authorities limit how often you may ask.";
+  return (
+    <>
+      <Heading title="Certificates" />
+      <Notices cluster={cluster} page="certificates" />
+      <Table
+        of="certificates"
+        hint="Host names under x-davit.ingress get one."
+        rows={byName(cluster.certificates.values())}
+        keyOf={({ name }) => name}
+        columns={{
+          Certificate: ({ name }) => name,
+          State: ({ state }) => <Badge status={[CERTIFICATE_TONES[state], state]} />,
+          Hosts: ({ hosts }) => hosts.join(", "),
+          Issuer: ({ issuer, source }) => issuer ?? source,
+          Expires: ({ notAfter }) => <When at={notAfter} />,
+          Renewal: ({ renewsAt, nextTryAt }) => <When at={nextTryAt ?? renewsAt} />,
+          Actions: ({ name, source }) =>
+            source !== "own" &&
+            isAdmin() && (
+              <ChangeButton
+                change={{
+                  verb: "Renew",
+                  subject: name,
+                  effect,
+                  run: () => ask("POST /v1/certificates/{name}/renew", { name }),
+                }}
+              />
+            ),
+        }}
+      />
+    </>
+  );
+}
+
+function timeOf({ at }: { readonly at: string }): VNode {
+  return <time dateTime={at}>{MOMENT.format(new Date(at))}</time>;
+}
+
+function subjectOf(cluster: Cluster, { id, name }: EventView["subject"]): VNode | string {
+  const page = (["jobs", "services", "nodes"] as const).find((kind) => cluster[kind].get(id)?.name === name);
+  return page === undefined ? name : <Link page={page} name={name} />;
+}
+
+export function Events({ cluster }: PageProps): VNode {
+  const { items, failure } = useStream("GET /v1/events", { last: ENTRIES }, (before: readonly EventView[], events) =>
+    [...events.map(({ data }) => data as EventView).toReversed(), ...before].slice(0, ENTRIES),
+  );
+  return (
+    <>
+      <Heading title="Events">
+        <span class="dim">The newest {ENTRIES}, live</span>
+      </Heading>
+      <Failed failure={failure} />
+      <Table
+        of="events"
+        rows={items}
+        keyOf={({ seq }) => seq}
+        textOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
+        columns={{
+          Time: timeOf,
+          Event: ({ type }) => type,
+          Subject: ({ subject }) => subjectOf(cluster, subject),
+          Message: ({ message }) => message,
+          Actions: ({ subject }) => <TaskLinks task={cluster.tasks.get(subject.id)} />,
+        }}
+      />
+    </>
+  );
+}
+
+export function Audit(): VNode {
+  // it has no stream of its own, but each change is an event too
+  const { items } = useStream("GET /v1/events", {}, (_before: readonly unknown[], events) => events.slice(-1));
+  const { value, failure } = useAnswer("GET /v1/audit", { last: ENTRIES }, items[0]);
+  return (
+    <>
+      <Heading title="Audit log">
+        <span class="dim">Who changed what, the newest {ENTRIES}</span>
+      </Heading>
+      {value === undefined ? (
+        <Waiting failure={failure} what="the audit log" />
+      ) : (
+        <Table
+          of="entries"
+          rows={value.toReversed()}
+          keyOf={({ seq }) => seq}
+          textOf={(entry) => Object.values(entry).join(" ")}
+          columns={{
+            Time: timeOf,
+            Who: ({ actor }) => actor,
+            Action: ({ action }) => action,
+            Subject: ({ subject }) => subject,
+            Message: ({ outcome, message, count = 1 }) => (
+              <>
+                {outcome === "refused" && <Badge status={["bad", outcome]} />} {message}
+                {count > 1 && ` (${count} times)`}
+              </>
+            ),
+          }}
+        />
+      )}
+    </>
+  );
+}

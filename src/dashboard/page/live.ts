@@ -1,0 +1,122 @@
+// Keeps the page's picture of the cluster current, and connects again after a break. Pages ask for more with the hooks at the end.
+
+import { useEffect, useState } from "preact/hooks";
+import type { Answer, Input } from "../../contract/api.ts";
+import type { VersionView } from "../../contract/system.ts";
+import type { UsageView } from "../../contract/usage.ts";
+import type { WatchState } from "../../contract/watch.ts";
+import { applied, type Cluster } from "../model/cluster.ts";
+import type { AskedRoute, Failure, FollowedRoute } from "../protocol.ts";
+import { ask, connect, follow, type StreamEvent } from "./socket.ts";
+import { Store, useStore } from "./store.ts";
+
+const RETRY_MS = 2_000;
+/** Between two batches of log lines or events: a flood leaves time for clicks. */
+const BATCH_PAUSE_MS = 100;
+const CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
+const TOO_OLD: Failure = {
+  code: "not_supported",
+  message: "the coordinator is too old for the dashboard",
+  wayOut: "run davit upgrade",
+};
+
+export const clusterStore = new Store<Cluster | undefined>(undefined);
+export const usageStore = new Store<UsageView | undefined>(undefined);
+/** A new value with each connection. */
+export const versionStore = new Store<VersionView | undefined>(undefined);
+/** Why the picture is not current. */
+export const troubleStore = new Store<Failure | undefined>(undefined);
+
+let clockOffsetMs = 0;
+
+/** The coordinator's time: the clock of this machine may differ. */
+export function nowMs(): number {
+  return Date.now() + clockOffsetMs;
+}
+
+/** The coordinator decides. This only hides what it would refuse. */
+export function mayChange({ stack }: { readonly stack?: string }): boolean {
+  const caller = versionStore.value?.caller;
+  return caller?.role !== "viewer" && (caller?.stack === undefined || caller.stack === stack);
+}
+
+export function isAdmin(): boolean {
+  return versionStore.value?.caller?.role === "admin";
+}
+
+/** Resolves only when trying again cannot help. */
+export async function keepWatching(): Promise<void> {
+  for (;;) {
+    const trouble = await watch().then(
+      () => CLOSED,
+      (failure: Failure) => (failure.code === "not_found" ? TOO_OLD : failure),
+    );
+    troubleStore.set(trouble);
+    if (trouble.code === "unauthenticated") return clusterStore.set(undefined);
+    await pause(RETRY_MS);
+  }
+}
+
+async function watch(): Promise<void> {
+  await connect();
+  versionStore.set(await ask("GET /v1/version", {}));
+  let cluster: Cluster | undefined;
+  await follow("GET /v1/watch", {}, (events, skipped) => {
+    if (skipped > 0) throw new Error("this tab has missed changes");
+    for (const { event, data } of events) {
+      if (event === "state") cluster = applied(cluster, data as WatchState);
+      if (event !== "usage") continue;
+      clockOffsetMs = Date.parse((data as UsageView).at) - Date.now();
+      usageStore.set(data as UsageView);
+    }
+    if (cluster !== undefined) clusterStore.set(cluster);
+    troubleStore.set(undefined);
+  }).result;
+}
+
+function pause(forMs: number): Promise<void> {
+  return new Promise((resolve) => void setTimeout(resolve, forMs));
+}
+
+export type Loading<Value> = { readonly value?: Value; readonly failure?: Failure };
+
+/** Asks again when `occasion` changes, and after a break. One request at a time, so that a slow line still shows answers. */
+export function useAnswer<R extends AskedRoute>(route: R, input: Input<R>, occasion?: unknown): Loading<Answer<R>> {
+  const [loading, setLoading] = useState<Loading<Answer<R>>>({});
+  const [line] = useState({ last: Promise.resolve() });
+  useEffect(() => {
+    let isWanted = true;
+    line.last = line.last.then(async () => {
+      if (isWanted)
+        setLoading(
+          await ask(route, input).then(
+            (value) => ({ value }),
+            (failure: Failure) => ({ failure }),
+          ),
+        );
+    });
+    return () => void (isWanted = false);
+  }, [route, JSON.stringify(input), occasion, useStore(versionStore)]);
+  return loading;
+}
+
+/** Adds up the events of a stream. After a break it starts again from nothing. */
+export function useStream<R extends FollowedRoute, Item>(
+  route: R,
+  input: Input<R>,
+  add: (before: readonly Item[], events: readonly StreamEvent[], skipped: number) => readonly Item[],
+): { readonly items: readonly Item[]; readonly failure: Failure | undefined } {
+  const [items, setItems] = useState<readonly Item[]>([]);
+  const [failure, setFailure] = useState<Failure>();
+  useEffect(() => {
+    setItems([]);
+    setFailure(undefined);
+    const { result, cancel } = follow(route, input, (events, skipped) => {
+      setItems((before) => add(before, events, skipped));
+      return pause(BATCH_PAUSE_MS);
+    });
+    result.catch(setFailure);
+    return cancel;
+  }, [route, JSON.stringify(input), useStore(versionStore)]);
+  return { items, failure };
+}

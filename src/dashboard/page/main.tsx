@@ -1,0 +1,134 @@
+// Starts the page: logs in, follows the cluster, and shows the page that the address names.
+
+import { type FunctionComponent, render, type VNode } from "preact";
+import { useEffect } from "preact/hooks";
+import { problemsOf } from "../model/problems.ts";
+import { Dialogs } from "./dialog.tsx";
+import { Jobs } from "./jobs.tsx";
+import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
+import { clusterStore, isAdmin, keepWatching, nowMs, troubleStore, usageStore, versionStore } from "./live.ts";
+import { Nodes } from "./nodes.tsx";
+import { Overview } from "./overview.tsx";
+import { Failed, href, lazy, Missing, type PageProps } from "./parts.tsx";
+import { Service } from "./service.tsx";
+import { logIn } from "./socket.ts";
+import { Store, useStore } from "./store.ts";
+import { Tasks } from "./tasks.tsx";
+
+type Page = {
+  readonly path: string;
+  readonly title: string;
+  readonly View: FunctionComponent<PageProps>;
+  readonly isListed?: () => boolean;
+};
+
+const PAGES: readonly Page[] = [
+  { path: "", title: "Overview", View: Overview },
+  { path: "services", title: "Service", View: Service, isListed: () => false },
+  { path: "nodes", title: "Nodes", View: Nodes },
+  { path: "tasks", title: "Tasks", View: Tasks },
+  { path: "jobs", title: "Jobs", View: Jobs },
+  { path: "volumes", title: "Volumes", View: Volumes },
+  { path: "certificates", title: "Certificates", View: Certificates },
+  { path: "events", title: "Events", View: Events },
+  { path: "audit", title: "Audit log", View: Audit, isListed: isAdmin },
+  {
+    path: "deploy",
+    title: "Deploy",
+    View: lazy("the form", async () => (await import("./deploy.tsx")).Deploy),
+    isListed: () => versionStore.value?.caller?.role !== "viewer",
+  },
+];
+const LOGIN = "#login=";
+
+const pathStore = new Store<readonly string[]>([]);
+
+function App(): VNode {
+  const [path = "", name = "", tab = ""] = useStore(pathStore);
+  const cluster = useStore(clusterStore);
+  const trouble = useStore(troubleStore);
+  const caller = useStore(versionStore)?.caller;
+  useStore(usageStore);
+  const page = PAGES.find((each) => each.path === path);
+  const problems = cluster === undefined ? 0 : problemsOf(cluster, nowMs()).length;
+  const title = `${problems > 0 ? `(${problems}) ` : ""}${cluster?.tasks.get(name)?.name ?? (name || (page?.title ?? "Not found"))} · davit`;
+  useEffect(() => void (document.title = title), [title]);
+  return (
+    <>
+      <header>
+        <b class="row tight brand">
+          <img src="/icon.svg" alt="" width={24} height={24} />
+          davit
+        </b>
+        <nav aria-label="Pages">
+          {cluster &&
+            PAGES.map(
+              (each) =>
+                each.isListed?.() !== false && (
+                  <a href={href(each.path)} aria-current={each === page && "page"}>
+                    {each.title}
+                  </a>
+                ),
+            )}
+        </nav>
+        {cluster && (
+          <span class="dim end">
+            {caller?.role}
+            {caller?.stack && ` of ${caller.stack}`} · {trouble === undefined ? "live" : "not connected"}
+          </span>
+        )}
+      </header>
+      <main tabIndex={-1}>
+        {cluster === undefined && (
+          <h1 class="heading">{trouble === undefined ? "Connecting to the coordinator…" : "Not connected"}</h1>
+        )}
+        <div class="trouble">
+          <Failed failure={trouble}>
+            {cluster && <p>This page shows the last known state, and keeps trying to connect.</p>}
+          </Failed>
+        </div>
+        {cluster &&
+          (page === undefined ? (
+            <Missing what="such page" />
+          ) : (
+            <page.View key={name} cluster={cluster} name={name} tab={tab} />
+          ))}
+        <Dialogs />
+      </main>
+    </>
+  );
+}
+
+function pathNow(): readonly string[] {
+  try {
+    return location.hash.slice(2).split("/").map(decodeURIComponent);
+  } catch {
+    return [location.hash];
+  }
+}
+
+function navigated(): void {
+  if (location.hash.startsWith(LOGIN)) return location.reload();
+  const [before, path] = [pathStore.value, pathNow()];
+  pathStore.set(path);
+  if (before[0] === path[0] && before[1] === path[1]) return;
+  // as after loading a page, but past the menu
+  document.querySelector("main")?.focus();
+  scrollTo(0, 0);
+}
+
+function goToFilter(event: KeyboardEvent): void {
+  if (event.key !== "/" || (event.target as Element).matches("input, textarea")) return;
+  event.preventDefault();
+  document.querySelector<HTMLElement>("[type=search]")?.focus();
+}
+
+if (location.hash.startsWith(LOGIN)) {
+  await logIn(location.hash.slice(LOGIN.length));
+  history.replaceState(null, "", "#/");
+}
+pathStore.set(pathNow());
+addEventListener("hashchange", navigated);
+addEventListener("keydown", goToFilter);
+render(<App />, document.body);
+void keepWatching();

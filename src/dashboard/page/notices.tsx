@@ -1,0 +1,148 @@
+// What stands on top of a page: problems with their remedies, and updates with their progress.
+
+import type { VNode } from "preact";
+import type { RolloutView } from "../../contract/rollouts.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import type { Cluster } from "../model/cluster.ts";
+import { type Problem, problemsOf, type Remedy } from "../model/problems.ts";
+import { isPaused } from "../model/status.ts";
+import { ChangeButton } from "./dialog.tsx";
+import { mayChange, nowMs } from "./live.ts";
+import { Bar, href, Link, useFirst, When } from "./parts.tsx";
+import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
+import { ask } from "./socket.ts";
+import { TaskLinks } from "./tasks.tsx";
+
+const FIRST_NOTICES = 8;
+const OUTPUT_LINES = 4;
+
+type NoticesProps = { readonly cluster: Cluster; readonly page?: Problem["page"]; readonly name?: string };
+
+/** All of them, or those of one page or subject. */
+export function Notices({ cluster, page, name }: NoticesProps): VNode {
+  const isMeant = (itsPage: string, itsName: string): boolean =>
+    (page ?? itsPage) === itsPage && (name ?? itsName) === itsName;
+  const problems = problemsOf(cluster, nowMs()).filter((each) => isMeant(each.page, each.name));
+  const rollouts = [...cluster.rollouts.values()].filter(
+    (each) => each.isUnderWay && isMeant("services", each.service),
+  );
+  const [shown, more] = useFirst(
+    [
+      ...problems.map((problem) => (
+        <ProblemNotice key={problem.page + problem.name} cluster={cluster} problem={problem} />
+      )),
+      ...rollouts.map((rollout) => <RolloutNotice key={rollout.serviceId} rollout={rollout} />),
+    ],
+    FIRST_NOTICES,
+  );
+  return (
+    <>
+      <div class="notices">{shown}</div>
+      {more}
+    </>
+  );
+}
+
+function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readonly problem: Problem }): VNode {
+  const { tone, page, name, what, why, advice, remedies = [], task } = problem;
+  const service = task && cluster.services.get(task.serviceId);
+  return (
+    <article class={`notice ${tone}`} aria-label={`Problem of ${name}`}>
+      <p class="title">
+        <Link page={page} name={name} /> {what}
+      </p>
+      {why.map((reason) => (
+        <p>
+          <b>Why:</b> {reason}
+        </p>
+      ))}
+      {task?.lastOutput && <pre>{task.lastOutput.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
+      <p>
+        <b>What to do:</b> {advice}
+      </p>
+      {service && (
+        <div class="row">
+          {remedies.map((remedy) => (
+            <RemedyButton remedy={remedy} service={service} />
+          ))}
+          <TaskLinks task={task} />
+        </div>
+      )}
+    </article>
+  );
+}
+
+function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly service: ServiceView }): VNode | null {
+  if (remedy === "nodes")
+    return (
+      <a class="button" href={href("nodes")}>
+        See the nodes
+      </a>
+    );
+  if (remedy === "placement")
+    return (
+      <a class="button" href={href("services", service.name, "placement")}>
+        See what each node lacks
+      </a>
+    );
+  const change = { image: changeImage, command: changeCommand, environment: changeEnvironment, rollback: undoUpdate }[
+    remedy
+  ](service);
+  return change !== undefined && mayChange(service) ? <ChangeButton change={change} /> : null;
+}
+
+function RolloutNotice({ rollout }: { readonly rollout: RolloutView }): VNode {
+  const { service, strategy, fromVersion, toVersion, progress, message, promotesAt, keptUntil } = rollout;
+  const kind = strategy === "rollback" ? strategy : `${strategy} update`;
+  return (
+    <article class={`notice ${isPaused(rollout) ? "warn" : "busy"}`} aria-label={`Update of ${service}`}>
+      <p class="title">
+        <Link page="services" name={service} />:{" "}
+        {fromVersion === toVersion ? "restart" : `${kind} from version ${fromVersion} to ${toVersion}`}
+        {isPaused(rollout) && ", paused"}
+      </p>
+      {progress && (
+        <p class="row">
+          <Bar fraction={progress.done / progress.of} />
+          {progress.done} of {progress.of} done
+        </p>
+      )}
+      <p>{message}</p>
+      {promotesAt && (
+        <p>
+          It goes on by itself <When at={promotesAt} />.
+        </p>
+      )}
+      {keptUntil && (
+        <p>
+          The old tasks stop <When at={keptUntil} />.
+        </p>
+      )}
+      {mayChange(rollout) && <RolloutButtons rollout={rollout} />}
+    </article>
+  );
+}
+
+function RolloutButtons({ rollout }: { readonly rollout: RolloutView }): VNode {
+  const { service: subject, serviceId: ref, state, strategy, fromVersion, toVersion } = rollout;
+  const button = (action: "pause" | "resume" | "promote" | "abort", verb: string, effect: string): VNode => (
+    <ChangeButton
+      isMain={action === "promote"}
+      change={{ verb, subject, effect, run: () => ask(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
+    />
+  );
+  return (
+    <div class="row">
+      {(rollout.waitsForPromotion || rollout.promotesAt !== undefined) &&
+        button("promote", "Promote", `Version ${toVersion} takes over from the old tasks.`)}
+      {state === "switched" &&
+        button("promote", "Promote", "The old tasks stop now. A rollback then has to start new ones.")}
+      {isPaused(rollout)
+        ? button("resume", "Resume", "The update goes on, and ignores its failures so far.")
+        : button("pause", "Pause", "Task updates in progress finish, and no new ones start.")}
+      {strategy !== "rollback" &&
+        fromVersion !== toVersion &&
+        button("abort", "Roll back", "davit cancels the update and returns to the version that ran before it.")}
+    </div>
+  );
+}

@@ -1,0 +1,91 @@
+// The first page: problems, updates, and all nodes and services as cards.
+
+import type { VNode } from "preact";
+import { bytes, shortImage } from "../../cli/render/units.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import { byName, type Cluster } from "../model/cluster.ts";
+import { problemsOf } from "../model/problems.ts";
+import { serviceStatus } from "../model/status.ts";
+import { nowMs, usageStore } from "./live.ts";
+import { NodeCards } from "./nodes.tsx";
+import { Notices } from "./notices.tsx";
+import { Badge, Bar, count, Heading, href, type PageProps, percent, useFilter, useFirst } from "./parts.tsx";
+
+const FIRST_CARDS = 120;
+
+export function Overview({ cluster }: PageProps): VNode {
+  const problems = problemsOf(cluster, nowMs());
+  const [field, fits] = useFilter("Filter services");
+  const services = byName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
+  const [shown, more] = useFirst(
+    services.filter((each) => fits(`${each.name} ${each.image} ${serviceStatus(cluster, each)[1]}`)),
+    FIRST_CARDS,
+  );
+  return (
+    <>
+      <Heading
+        title="Overview"
+        status={
+          problems[0] === undefined ? ["good", "no problems"] : [problems[0].tone, count(problems.length, "problem")]
+        }
+      >
+        <span class="dim">
+          {count(cluster.nodes.size, "node")} · {count(services.length, "service")} ·{" "}
+          {count(cluster.tasks.size, "task")}
+        </span>
+      </Heading>
+      <Notices cluster={cluster} />
+      <h2>Nodes</h2>
+      <NodeCards cluster={cluster} />
+      <div class="row section">
+        <h2>Services</h2>
+        {field}
+      </div>
+      {services.length === 0 ? (
+        <p class="empty">
+          There are no services. <a href={href("deploy")}>Deploy a Compose file</a>
+        </p>
+      ) : (
+        shown.length === 0 && <p class="empty">No service fits the filter.</p>
+      )}
+      <div class="grid">
+        {shown.map((service) => (
+          <ServiceCard key={service.id} cluster={cluster} service={service} />
+        ))}
+      </div>
+      {more}
+    </>
+  );
+}
+
+function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
+  const { id, name, image, healthy, desired } = service;
+  const status = serviceStatus(cluster, service);
+  const used = usageStore.value?.services.find((each) => each.id === id);
+  const nodes = [
+    ...new Set(
+      cluster.tasksOf.get(id)?.flatMap(({ node, desired: wanted }) => (wanted === "running" ? (node ?? []) : [])),
+    ),
+  ].sort();
+  return (
+    <a class={`card ${status[0]}`} href={href("services", name)}>
+      <span class="row apart">
+        <b>{name}</b>
+        <Badge status={status} />
+      </span>
+      <span class="dim cut" title={image}>
+        {shortImage(image).split("/").at(-1)}
+        {nodes.length > 0 && ` on ${nodes.length > 3 ? count(nodes.length, "node") : nodes.join(", ")}`}
+      </span>
+      <span class="row">
+        <Bar fraction={healthy / desired} />
+        {healthy} of {count(desired, "task")}
+      </span>
+      <span class="dim">
+        {used?.cpuCores !== undefined && `CPU ${percent(used.cpuCores)} · `}
+        {used?.memoryBytes !== undefined && bytes(used.memoryBytes)}
+        {used?.requestsPerSecond !== undefined && ` · ${Number(used.requestsPerSecond.toPrecision(2))} requests/s`}
+      </span>
+    </a>
+  );
+}

@@ -1,0 +1,58 @@
+// Fields for names with values: environment variables and labels. Only what the user changed is sent.
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+
+type Values = Readonly<Record<string, string>>;
+type Pair = readonly [name: string, value: string];
+
+export function Pairs({ values }: { readonly values: Values }): VNode {
+  const [before] = useState(values);
+  const [pairs, setPairs] = useState<readonly Pair[]>(Object.entries(values));
+  // the last row is for a new one
+  const rows: readonly Pair[] = [...pairs, ["", ""]];
+  const put = (at: number, pair: Pair): void => setPairs(pairs.toSpliced(at, 1, pair));
+  return (
+    <>
+      <input type="hidden" name="pairs" value={JSON.stringify([before, pairs])} />
+      {rows.map(([name, value], at) => (
+        <div class="pair">
+          <input
+            aria-label={`Name ${at + 1}`}
+            placeholder="new name"
+            required={value !== ""}
+            value={name}
+            spellcheck={false}
+            onInput={(event) => put(at, [event.currentTarget.value.trim(), value])}
+          />
+          <textarea
+            aria-label={`Value ${at + 1}`}
+            placeholder="value"
+            rows={Math.min(4, value.split("\n").length)}
+            value={value}
+            spellcheck={false}
+            onInput={(event) => put(at, [name, event.currentTarget.value])}
+          />
+          {at < pairs.length && (
+            <button type="button" aria-label={`Remove ${name}`} onClick={() => setPairs(pairs.toSpliced(at, 1))}>
+              Remove
+            </button>
+          )}
+        </div>
+      ))}
+    </>
+  );
+}
+
+/** What was changed in a form with Pairs; null removes a name. Throws if that is nothing, or not clear. */
+export function changedPairs(field: (name: string) => string): Record<string, string | null> {
+  const [before, rows] = JSON.parse(field("pairs") || "[{},[]]") as [Values, readonly Pair[]];
+  const pairs = rows.filter(([name]) => name !== "");
+  const names = pairs.map(([name]) => name);
+  const twice = names.find((name, at) => names.indexOf(name) < at);
+  if (twice !== undefined) throw new Error(`${twice} is there twice: remove one`);
+  const changed: (readonly [string, string | null])[] = pairs.filter(([name, value]) => before[name] !== value);
+  for (const name of Object.keys(before)) if (!names.includes(name)) changed.push([name, null]);
+  if (changed.length === 0) throw new Error("nothing was changed: edit a value, or fill in the empty row");
+  return Object.fromEntries(changed);
+}

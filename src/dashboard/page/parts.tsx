@@ -1,0 +1,201 @@
+// Small parts that all pages use.
+
+import type { ComponentChildren, FunctionComponent, VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { duration } from "../../cli/render/units.ts";
+import type { Cluster } from "../model/cluster.ts";
+import type { Status } from "../model/status.ts";
+import type { Failure } from "../protocol.ts";
+import { nowMs } from "./live.ts";
+
+/** The address of a page is #/PAGE/NAME/TAB. */
+export type PageProps = { readonly cluster: Cluster; readonly name: string; readonly tab: string };
+export type Parent = { readonly children?: ComponentChildren };
+
+export function href(...path: readonly string[]): string {
+  return `#/${path.map(encodeURIComponent).join("/")}`;
+}
+
+export function Link({ page, name }: { readonly page: string; readonly name: string | undefined }): VNode | null {
+  return name === undefined ? null : <a href={href(page, name)}>{name}</a>;
+}
+
+export function Links({ page, names }: { readonly page: string; readonly names: readonly string[] }): VNode {
+  return (
+    <span class="row">
+      {names.map((name) => (
+        <Link page={page} name={name} />
+      ))}
+    </span>
+  );
+}
+
+export function Badge({ status: [tone, word] }: { readonly status: Status }): VNode {
+  return <span class={`badge ${tone}`}>{word}</span>;
+}
+
+export function Heading({
+  title,
+  status,
+  children,
+}: { readonly title: string; readonly status?: Status } & Parent): VNode {
+  return (
+    <div class="row heading">
+      <h1>{title}</h1>
+      {status && <Badge status={status} />}
+      <div class="row end">{children}</div>
+    </div>
+  );
+}
+
+export function Tabs({
+  path,
+  tabs,
+  tab,
+}: {
+  readonly path: readonly string[];
+  readonly tabs: readonly string[];
+  readonly tab: string;
+}): VNode {
+  return (
+    <nav class="tabs" aria-label="Sections">
+      {tabs.map((each) => (
+        <a href={href(...path, each.toLowerCase())} aria-current={each.toLowerCase() === tab}>
+          {each}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+export function When({ at }: { readonly at: string | undefined }): VNode | null {
+  if (at === undefined) return null;
+  const agoMs = nowMs() - Date.parse(at);
+  const text = Math.abs(agoMs) < 10_000 ? "now" : agoMs > 0 ? `${duration(agoMs)} ago` : `in ${duration(-agoMs)}`;
+  return (
+    <time dateTime={at} title={at}>
+      {text}
+    </time>
+  );
+}
+
+/** 100 % is one core. */
+export function percent(fraction: number): string {
+  return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))} %`;
+}
+
+export function count(amount: number, noun: string): string {
+  return `${amount} ${noun}${amount === 1 ? "" : "s"}`;
+}
+
+/** Only for the eye: the figure stands next to it. */
+export function Bar({ fraction }: { readonly fraction: number }): VNode {
+  return (
+    <span class="bar">
+      <span style={{ width: `${Math.min(100, fraction * 100 || 0)}%` }} />
+    </span>
+  );
+}
+
+/** Those without a value are left out. */
+export function Facts({ facts }: { readonly facts: Readonly<Record<string, ComponentChildren>> }): VNode {
+  return (
+    <dl>
+      {Object.entries(facts).map(
+        ([term, value]) =>
+          Boolean(value) && (
+            <div>
+              <dt>{term}</dt>
+              <dd>{value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}
+
+export function Failed({ failure, children }: { readonly failure: Failure | undefined } & Parent): VNode | null {
+  if (failure === undefined) return null;
+  return (
+    <div class="notice bad" role="alert">
+      <p>
+        <b>{failure.message}</b>
+      </p>
+      {failure.details?.map(({ at, where, message, wayOut }) => (
+        <p>
+          {at && `${at.file}, line ${at.line}: `}
+          {where && <code>{where}: </code>}
+          {message}
+          {wayOut && ` (${wayOut})`}
+        </p>
+      ))}
+      {failure.wayOut && <p>What to do: {failure.wayOut}</p>}
+      {children}
+    </div>
+  );
+}
+
+export function Waiting({ failure, what }: { readonly failure: Failure | undefined; readonly what: string }): VNode {
+  return failure === undefined ? <p class="empty">Loading {what}…</p> : <Failed failure={failure} />;
+}
+
+export function Missing({ what }: { readonly what: string }): VNode {
+  return (
+    <>
+      <Heading title="Not found" />
+      <p class="empty">
+        There is no {what}. <a href="#/">Go to the overview</a>
+      </p>
+    </>
+  );
+}
+
+/** A field, and whether a text has all the words in it. */
+export function useFilter(label: string): readonly [field: VNode, fits: (text: string) => boolean] {
+  const [typed, setTyped] = useState("");
+  const words = typed.toLowerCase().match(/\S+/g) ?? [];
+  return [
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      value={typed}
+      onInput={(event) => setTyped(event.currentTarget.value)}
+    />,
+    (text) => words.every((word) => text.toLowerCase().includes(word)),
+  ];
+}
+
+/** The first items of a list, and a button for more: the time to draw a page does not grow with the cluster. */
+export function useFirst<Item>(
+  items: readonly Item[],
+  first: number,
+): readonly [shown: readonly Item[], more: VNode | false] {
+  const [limit, setLimit] = useState(first);
+  const left = items.length - limit;
+  return [
+    items.slice(0, limit),
+    left > 0 && (
+      <button class="more" onClick={() => setLimit(limit * 3)}>
+        Show more ({left} left)
+      </button>
+    ),
+  ];
+}
+
+/** A component whose code is loaded when it is first shown. */
+export function lazy<Props extends object>(
+  what: string,
+  load: () => Promise<FunctionComponent<Props>>,
+): FunctionComponent<Props> {
+  return (props) => {
+    const [{ Loaded, failure }, set] = useState<{ Loaded?: FunctionComponent<Props>; failure?: Failure }>({});
+    useEffect(() => {
+      load().then(
+        (component) => set({ Loaded: component }),
+        () => set({ failure: { code: "unavailable", message: `cannot load ${what}`, wayOut: "reload the page" } }),
+      );
+    }, []);
+    return Loaded === undefined ? <Waiting failure={failure} what={what} /> : <Loaded {...props} />;
+  };
+}

@@ -1,0 +1,180 @@
+// What a user can do to a service, each with its dialog.
+
+import type { VNode } from "preact";
+import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
+import { differences } from "../model/differences.ts";
+import type { Change } from "./dialog.tsx";
+import { useAnswer } from "./live.ts";
+import { changedPairs, Pairs } from "./pairs.tsx";
+import { Waiting } from "./parts.tsx";
+import { ask } from "./socket.ts";
+
+const UNTIL_DEPLOY = "Change your Compose file too, or its next deployment undoes this.";
+const NEW_VERSION = `davit makes a new version and replaces the tasks. ${UNTIL_DEPLOY}`;
+
+export function changeImage({ id: ref, name, image }: ServiceView): Change {
+  return {
+    verb: "Change image",
+    confirm: "Update",
+    subject: name,
+    effect: NEW_VERSION,
+    fields: (
+      <label>
+        Image
+        <input name="image" defaultValue={image} required spellcheck={false} />
+      </label>
+    ),
+    run: async (field) => {
+      const body = { image: field("image").trim() };
+      if (body.image === image) throw new Error("the service has this image already: change its name or tag");
+      await ask("POST /v1/services/{ref}/update", { ref, body });
+    },
+  };
+}
+
+export function changeEnvironment({ id: ref, name }: ServiceView): Change {
+  return {
+    verb: "Change environment",
+    confirm: "Update",
+    subject: name,
+    effect: NEW_VERSION,
+    fields: <WithDetail id={ref} show={({ spec }) => <Pairs values={spec.template.container.env} />} />,
+    run: (field) => ask("POST /v1/services/{ref}/update", { ref, body: { env: changedPairs(field) } }),
+  };
+}
+
+export function changeCommand({ id: ref, name }: ServiceView): Change {
+  const show = ({ spec }: ServiceDetailView): VNode => (
+    <label>
+      Command, as a list in JSON
+      <textarea
+        name="command"
+        rows={4}
+        defaultValue={JSON.stringify(spec.template.container.command ?? [])}
+        spellcheck={false}
+      />
+    </label>
+  );
+  return {
+    verb: "Change command",
+    confirm: "Update",
+    subject: name,
+    effect: NEW_VERSION,
+    fields: <WithDetail id={ref} show={show} />,
+    run: (field) => ask("POST /v1/services/{ref}/update", { ref, body: { command: commandOf(field("command")) } }),
+  };
+}
+
+/** The coordinator checks what is in it. */
+function commandOf(text: string): readonly string[] {
+  try {
+    return JSON.parse(text) as readonly string[];
+  } catch {
+    throw new Error('the command is not valid JSON: write it like ["serve", "--port", "80"]');
+  }
+}
+
+export function scale({ id: ref, name }: ServiceView, replicas: number): Change {
+  return {
+    verb: "Scale",
+    subject: name,
+    effect: `davit starts or stops tasks; 0 stops the service. ${UNTIL_DEPLOY}`,
+    fields: (
+      <label>
+        Replicas
+        <input name="replicas" type="number" min={0} defaultValue={String(replicas)} required />
+      </label>
+    ),
+    run: (field) => ask("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(field("replicas")) } }),
+  };
+}
+
+export function restart({ id: ref, name }: ServiceView): Change {
+  const effect = "davit replaces all tasks with new ones of the same version, as in an update.";
+  return { verb: "Restart", subject: name, effect, run: () => ask("POST /v1/services/{ref}/restart", { ref }) };
+}
+
+export function rollBack({ id: ref, name, version }: ServiceView, to: number): Change {
+  const show = (detail: ServiceDetailView): VNode => (
+    <>
+      <Differences detail={detail} from={version} to={to} />
+      {detail.versions.some((each) => each.version === to && !each.stable) && (
+        <p class="notice warn">Version {to} has never run without a failure for its whole monitor period.</p>
+      )}
+    </>
+  );
+  return {
+    verb: to < version ? "Roll back" : "Switch to it",
+    subject: name,
+    effect: `The service goes from version ${version} to version ${to}.`,
+    fields: <WithDetail id={ref} show={show} />,
+    run: () => ask("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
+  };
+}
+
+/** Undefined after a rollback: the previous version is then the one that was given up. */
+export function undoUpdate(service: ServiceView): Change | undefined {
+  const { version, previousVersion = version } = service;
+  return previousVersion < version ? rollBack(service, previousVersion) : undefined;
+}
+
+export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change {
+  return {
+    verb: on ? "Show maintenance page" : "End maintenance",
+    subject: name,
+    effect: on
+      ? "Visitors of its host names get the maintenance page. Its tasks keep running."
+      : "Visitors reach the service again.",
+    run: () => ask("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
+  };
+}
+
+type DetailProps = {
+  readonly id: string;
+  readonly index?: number;
+  readonly show: (detail: ServiceDetailView) => VNode;
+};
+
+/** Loads the specifications of a service, again when `index` changes. */
+export function WithDetail({ id, index, show }: DetailProps): VNode {
+  const { value, failure } = useAnswer("GET /v1/services/{ref}", { ref: id }, index);
+  return value === undefined ? <Waiting failure={failure} what="the settings" /> : show(value);
+}
+
+/** Values of variables are often passwords, and screens are shared. */
+export function shownValue(path: string, value: string): string {
+  return path.includes(".env.") ? "••••••" : value;
+}
+
+export function Differences({
+  detail,
+  from,
+  to,
+}: {
+  readonly detail: ServiceDetailView;
+  readonly from: number;
+  readonly to: number;
+}): VNode | null {
+  const [older, newer] = [from, to].map((number) => detail.versions.find(({ version }) => version === number)?.spec);
+  if (older === undefined || newer === undefined) return null;
+  // the number of replicas belongs to no version
+  const found = differences(older, newer).filter(({ path }) => path !== "mode.replicas");
+  return (
+    <div class="differences">
+      {found.map(({ path, before, after }) => (
+        <>
+          {before !== undefined && (
+            <del class="bad">
+              − {path}: {shownValue(path, before)}
+            </del>
+          )}
+          {after !== undefined && (
+            <ins class="good">
+              + {path}: {shownValue(path, after)}
+            </ins>
+          )}
+        </>
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,220 @@
+// One service: what is wrong, what can be done, and tabs for tasks and graphs, logs, versions, placement and settings.
+
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { shortImage } from "../../cli/render/units.ts";
+import type { VersionHistoryView } from "../../contract/rollouts.ts";
+import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
+import type { Cluster } from "../model/cluster.ts";
+import { settingsOf } from "../model/differences.ts";
+import { serviceStatus } from "../model/status.ts";
+import { ChangeButton } from "./dialog.tsx";
+import { Graphs, Logs } from "./lazy-parts.ts";
+import { mayChange, useAnswer } from "./live.ts";
+import { NodeButtons } from "./nodes.tsx";
+import { Notices } from "./notices.tsx";
+import { Badge, Facts, Heading, href, Link, Missing, type PageProps, Tabs, Waiting, When } from "./parts.tsx";
+import {
+  changeCommand,
+  changeEnvironment,
+  changeImage,
+  Differences,
+  maintenance,
+  restart,
+  rollBack,
+  scale,
+  shownValue,
+  undoUpdate,
+  WithDetail,
+} from "./service-changes.tsx";
+import { Table } from "./table.tsx";
+import { TaskTable } from "./tasks.tsx";
+
+type ServiceProps = { readonly cluster: Cluster; readonly service: ServiceView };
+
+const TABS: Readonly<Record<string, (props: ServiceProps) => VNode>> = {
+  Tasks: TasksAndGraphs,
+  Logs: ({ service }) => <Logs of="services" id={service.id} />,
+  Versions,
+  Placement,
+  Settings,
+};
+
+export function Service({ cluster, name, tab }: PageProps): VNode {
+  const service = [...cluster.services.values()].find((each) => each.name === name);
+  if (service === undefined) return <Missing what={`service ${name}`} />;
+  const [title, Tab] = Object.entries(TABS).find(([each]) => each.toLowerCase() === tab) ?? ["Tasks", TasksAndGraphs];
+  return (
+    <>
+      <Head cluster={cluster} service={service} />
+      <Notices cluster={cluster} page={cluster.jobs.has(service.id) ? "jobs" : "services"} name={name} />
+      <Tabs path={["services", name]} tabs={Object.keys(TABS)} tab={title.toLowerCase()} />
+      <Tab cluster={cluster} service={service} />
+    </>
+  );
+}
+
+function Head({ cluster, service }: ServiceProps): VNode {
+  const { id, name, mode, ports } = service;
+  const routes = useAnswer("GET /v1/ingress", {}, service.index).value?.filter((route) => route.service === name) ?? [];
+  const isInMaintenance = service.maintenance === true;
+  const rollout = cluster.rollouts.get(id);
+  const isJob = cluster.jobs.has(id);
+  const changes = [
+    changeImage(service),
+    changeEnvironment(service),
+    mode.kind === "replicated" && scale(service, mode.replicas),
+    !isJob && restart(service),
+    rollout?.isUnderWay !== true && undoUpdate(service),
+    routes.length > 0 && maintenance(service, !isInMaintenance),
+  ];
+  return (
+    <>
+      <Heading title={name} status={isJob ? ["quiet", "job"] : serviceStatus(cluster, service)}>
+        {isJob && (
+          <a class="button" href={href("jobs", name)}>
+            Runs
+          </a>
+        )}
+        {mayChange(service) && changes.map((change) => change && <ChangeButton change={change} />)}
+      </Heading>
+      <Facts
+        facts={{
+          Image: shortImage(service.image),
+          Version: service.version,
+          Healthy:
+            !isJob && `${service.healthy} of ${service.desired}${mode.kind === "global" ? ", one on each node" : ""}`,
+          Ports: ports
+            .map(
+              ({ published: { from, to }, target, protocol }) =>
+                `${from === to ? from : `${from}–${to}`} → ${target}/${protocol}`,
+            )
+            .join(", "),
+          Routes: routes.map(({ host, path }) => host + path).join(", "),
+          "Last update": rollout?.isUnderWay === false && (
+            <>
+              {rollout.message}, <When at={rollout.completedAt ?? rollout.startedAt} />
+            </>
+          ),
+        }}
+      />
+      {isInMaintenance && <p class="notice warn">Visitors get the maintenance page.</p>}
+    </>
+  );
+}
+
+function TasksAndGraphs({ cluster, service }: ServiceProps): VNode {
+  const [withEnded, setWithEnded] = useState(false);
+  return (
+    <>
+      <TaskTable tasks={cluster.tasksOf.get(service.id) ?? []} />
+      <details onToggle={(event) => setWithEnded(event.currentTarget.open)}>
+        <summary>Ended tasks</summary>
+        {withEnded && <EndedTasks cluster={cluster} service={service} />}
+      </details>
+      <Graphs kind="service" id={service.id} />
+    </>
+  );
+}
+
+function EndedTasks({ cluster, service }: ServiceProps): VNode {
+  const present = cluster.tasksOf
+    .get(service.id)
+    ?.map(({ id }) => id)
+    .join();
+  const { value, failure } = useAnswer("GET /v1/services/{ref}/tasks", { ref: service.id, all: true }, present);
+  if (value === undefined) return <Waiting failure={failure} what="the tasks" />;
+  return <TaskTable of="ended tasks" tasks={value.filter(({ id }) => !cluster.tasks.has(id))} />;
+}
+
+function Versions({ service }: ServiceProps): VNode {
+  const { id, index, rolloutState } = service;
+  const { value, failure } = useAnswer("GET /v1/rollouts/{ref}", { ref: id }, `${index} ${rolloutState}`);
+  if (value === undefined) return <Waiting failure={failure} what="the versions" />;
+  return (
+    <WithDetail
+      id={id}
+      index={index}
+      show={(detail) => (
+        <>
+          {value.versions.map((entry) => (
+            <Version key={entry.version} detail={detail} entry={entry} />
+          ))}
+        </>
+      )}
+    />
+  );
+}
+
+function Version({ detail, entry }: { readonly detail: ServiceDetailView; readonly entry: VersionHistoryView }): VNode {
+  const { version, isCurrent, stable, by, createdAt, outcome, comparedTo, image, changes } = entry;
+  return (
+    <article class="panel" aria-label={`Version ${version}`}>
+      <div class="row">
+        <b>Version {version}</b>
+        {isCurrent && <Badge status={["busy", "current"]} />}
+        {stable && <Badge status={["good", "ran well"]} />}
+        <span class="dim">
+          <When at={createdAt} />
+          {by && ` by ${by}`}
+        </span>
+        <span class="end">
+          {!isCurrent && mayChange(detail) && <ChangeButton change={rollBack(detail, version)} />}
+        </span>
+      </div>
+      <p>
+        {comparedTo === undefined
+          ? `image ${shortImage(image)}`
+          : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
+      </p>
+      {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
+      {outcome && <p class="dim">Result: {outcome.message}</p>}
+    </article>
+  );
+}
+
+function Placement({ cluster, service }: ServiceProps): VNode {
+  const { value, failure } = useAnswer("GET /v1/services/{ref}/explain", { ref: service.id }, cluster);
+  if (value === undefined) return <Waiting failure={failure} what="the placement" />;
+  return (
+    <>
+      <p class="tools">{value.summary}</p>
+      <Table
+        of="nodes"
+        rows={value.nodes}
+        keyOf={({ node }) => node}
+        columns={{
+          Node: ({ node }) => <Link page="nodes" name={node} />,
+          Tasks: ({ tasks }) => tasks,
+          "Takes a task": ({ takes, reason }) => (
+            <>
+              <Badge status={takes ? ["good", "yes"] : ["warn", "no"]} /> {reason}
+            </>
+          ),
+          Actions: ({ nodeId }) => <NodeButtons node={cluster.nodes.get(nodeId)} />,
+        }}
+      />
+    </>
+  );
+}
+
+function Settings({ service }: ServiceProps): VNode {
+  const show = ({ spec }: ServiceDetailView): VNode => (
+    <Table
+      of="settings"
+      rows={settingsOf(spec)}
+      keyOf={([path]) => path}
+      columns={{ Setting: ([path]) => path, Value: (setting) => <code>{shownValue(...setting)}</code> }}
+    />
+  );
+  return (
+    <>
+      {mayChange(service) && (
+        <p class="tools">
+          <ChangeButton change={changeCommand(service)} />
+        </p>
+      )}
+      <WithDetail id={service.id} index={service.index} show={show} />
+    </>
+  );
+}

@@ -1,0 +1,28 @@
+// Values that several parts of the page show. A component that uses one is drawn again when it changes.
+
+import { useLayoutEffect, useState } from "preact/hooks";
+
+export class Store<Value> {
+  value: Value;
+  readonly listeners = new Set<() => void>();
+
+  constructor(value: Value) {
+    this.value = value;
+  }
+
+  set(value: Value): void {
+    this.value = value;
+    for (const listener of this.listeners) listener();
+  }
+}
+
+export function useStore<Value>(store: Store<Value>): Value {
+  const [, redraw] = useState(store.value);
+  useLayoutEffect(() => {
+    const listener = (): void => redraw(store.value);
+    store.listeners.add(listener);
+    listener();
+    return () => void store.listeners.delete(listener);
+  }, [store]);
+  return store.value;
+}

@@ -1,0 +1,107 @@
+// Tasks: the table that every page uses, the list of all, and one with its logs or a shell.
+
+import type { VNode } from "preact";
+import { bytes, shortImage } from "../../cli/render/units.ts";
+import type { TaskView } from "../../contract/tasks.ts";
+import { byName } from "../model/cluster.ts";
+import { taskStatus } from "../model/status.ts";
+import { Logs, Shell } from "./lazy-parts.ts";
+import { mayChange, usageStore, useAnswer } from "./live.ts";
+import { Badge, Facts, Heading, href, Link, type PageProps, percent, Tabs, Waiting, When } from "./parts.tsx";
+import { Table } from "./table.tsx";
+
+export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {
+  if (task === undefined || task.state === "pending" || task.state === "rejected") return null;
+  return (
+    <span class="row tight">
+      <a class="button" href={href("tasks", task.id, "logs")} aria-label={`Logs of ${task.name}`}>
+        Logs
+      </a>
+      {task.state === "running" && mayChange(task) && (
+        <a class="button" href={href("tasks", task.id, "shell")} aria-label={`Shell in ${task.name}`}>
+          Shell
+        </a>
+      )}
+    </span>
+  );
+}
+
+export function TaskTable({
+  tasks,
+  of = "tasks",
+}: {
+  readonly tasks: Iterable<TaskView>;
+  readonly of?: string;
+}): VNode {
+  const used = new Map(usageStore.value?.tasks.map((each) => [each.id, each]));
+  const figure = (value: number | undefined, render: (value: number) => string): string | undefined =>
+    value === undefined ? undefined : render(value);
+  return (
+    <Table
+      of={of}
+      rows={byName(tasks)}
+      keyOf={({ id }) => id}
+      textOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
+      columns={{
+        Task: ({ name, service }) => <a href={href("services", service)}>{name}</a>,
+        State: (task) => (
+          <>
+            <Badge status={taskStatus(task)} /> <span class="dim">{reasonOf(task)}</span>
+          </>
+        ),
+        Node: ({ node }) => <Link page="nodes" name={node} />,
+        Version: ({ specVersion, image }) => <span title={image}>{specVersion}</span>,
+        Changed: ({ stateAt }) => <When at={stateAt} />,
+        CPU: ({ id }) => figure(used.get(id)?.cpuCores, percent),
+        Memory: ({ id }) => figure(used.get(id)?.memoryBytes, bytes),
+        Actions: (task) => <TaskLinks task={task} />,
+      }}
+    />
+  );
+}
+
+function reasonOf({ reason, attempt, desired, desiredReason }: TaskView): string {
+  return [attempt > 1 && `attempt ${attempt}`, reason || (desired !== "running" && desiredReason)]
+    .filter(Boolean)
+    .join(": ");
+}
+
+export function Tasks(props: PageProps): VNode {
+  if (props.name !== "") return <TaskPage {...props} />;
+  return (
+    <>
+      <Heading title="Tasks" />
+      <TaskTable tasks={props.cluster.tasks.values()} />
+    </>
+  );
+}
+
+function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
+  // one that has ended is not part of the live picture
+  const { value, failure } = useAnswer("GET /v1/tasks/{ref}", { ref: id }, cluster.tasks.has(id));
+  const task = cluster.tasks.get(id) ?? value;
+  if (task === undefined)
+    return (
+      <>
+        <Heading title="Task" />
+        <Waiting failure={failure} what="the task" />
+      </>
+    );
+  return (
+    <>
+      <Heading title={task.name} status={taskStatus(task)} />
+      <Facts
+        facts={{
+          Service: <Link page="services" name={task.service} />,
+          Node: <Link page="nodes" name={task.node} />,
+          Image: shortImage(task.image),
+          Address: task.address,
+          Reason: reasonOf(task),
+          "Health check": task.probeAnswer,
+        }}
+      />
+      <Tabs path={["tasks", id]} tabs={mayChange(task) ? ["Logs", "Shell"] : ["Logs"]} tab={tab || "logs"} />
+      {tab === "shell" ? <Shell task={id} /> : <Logs of="tasks" id={id} />}
+    </>
+  );
+}

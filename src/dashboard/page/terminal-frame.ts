@@ -1,0 +1,18 @@
+// The script of terminal.html: a terminal that fills the frame. shell.tsx connects it to a task.
+
+import { FitAddon } from "@xterm/addon-fit";
+import { Terminal } from "@xterm/xterm";
+
+export type TerminalWindow = Window & { terminal?: Terminal };
+
+const terminal = new Terminal({
+  fontSize: 14,
+  fontFamily: "ui-monospace, Menlo, Consolas, monospace",
+  minimumContrastRatio: 4.5,
+});
+const fit = new FitAddon();
+terminal.loadAddon(fit);
+terminal.open(document.body);
+fit.fit();
+addEventListener("resize", () => fit.fit());
+(window as TerminalWindow).terminal = terminal;

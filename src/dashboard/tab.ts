@@ -1,0 +1,99 @@
+// The calls of one browser tab, passed on to the coordinator by the client that every command uses. The coordinator checks input and roles.
+
+import type { ExecStream } from "../client/exec.ts";
+import type { DavitClient } from "../client/types.ts";
+import type { DeployView } from "../contract/stacks.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { Outbox } from "./outbox.ts";
+import { ASKED_ROUTES, type Call, FOLLOWED_ROUTES, type FromPage, type ToPage, type Upload } from "./protocol.ts";
+
+/** A page has about five. */
+const MAX_OPEN_CALLS = 64;
+const SHELL = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
+
+export type Upstream = {
+  readonly client: DavitClient;
+  readonly deploy: (upload: Upload) => Promise<DeployView>;
+};
+
+type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; shell?: Promise<ExecStream> };
+
+export class Tab {
+  readonly #upstream: Upstream;
+  readonly #send: (message: ToPage) => void;
+  readonly #calls = new Map<number, OpenCall>();
+
+  constructor(upstream: Upstream, send: (message: ToPage) => void) {
+    this.#upstream = upstream;
+    this.#send = send;
+  }
+
+  /** Throws if the message is not one of the protocol. */
+  receive(message: FromPage): void {
+    const open = this.#calls.get(message.id);
+    // why a shell did not open is the result of its call
+    const inShell = (use: (shell: ExecStream) => void): void => void open?.shell?.then(use).catch(() => undefined);
+    switch (message.kind) {
+      case "more":
+        return open?.outbox.flush();
+      case "cancel":
+        return open?.cancel.abort();
+      case "keys":
+        return inShell((shell) => shell.write(Buffer.from(message.text)));
+      case "resize":
+        return inShell((shell) => shell.resize(message.cols, message.rows));
+      default:
+        if (open !== undefined || !Number.isInteger(message.id)) throw new Error("a call needs a new id");
+        void this.#answer(message.id, message);
+    }
+  }
+
+  close(): void {
+    for (const { cancel } of this.#calls.values()) cancel.abort();
+  }
+
+  async #answer(id: number, call: Call): Promise<void> {
+    const outbox = new Outbox((items, skipped) => this.#send({ id, kind: "items", items, skipped }));
+    const open = { outbox, cancel: new AbortController() };
+    this.#calls.set(id, open);
+    try {
+      const value = await this.#run(call, open).finally(() => outbox.flush());
+      this.#send({ id, kind: "done", value });
+    } catch (error) {
+      const { code, message, wayOut, details } =
+        error instanceof DavitError ? error : new DavitError("internal", reasonOf(error));
+      this.#send({ id, kind: "failed", failure: { code, message, wayOut, details } });
+    } finally {
+      this.#calls.delete(id);
+    }
+  }
+
+  async #run(call: Call, open: OpenCall): Promise<unknown> {
+    const { client, deploy } = this.#upstream;
+    if (this.#calls.size > MAX_OPEN_CALLS)
+      throw new DavitError("too_many", `this tab already waits for ${MAX_OPEN_CALLS} answers`, {
+        wayOut: "reload the page",
+      });
+    if (call.kind === "deploy") return await deploy(call.upload);
+    if (call.kind === "shell") return await this.#shell(call, open);
+    if (call.kind === "ask" && ASKED_ROUTES.includes(call.route)) return await client(call.route, call.input as never);
+    if (call.kind !== "follow" || !FOLLOWED_ROUTES.includes(call.route))
+      throw new DavitError("forbidden", `the dashboard does not pass on ${call.route}`, {
+        wayOut: "use the command line",
+      });
+    for await (const event of client.follow(call.route, call.input as never, open.cancel.signal))
+      open.outbox.push(event);
+    return undefined;
+  }
+
+  async #shell({ task, cols, rows }: Extract<Call, { kind: "shell" }>, open: OpenCall): Promise<number> {
+    open.shell = this.#upstream.client.exec(task, { argv: SHELL, tty: true, cols, rows });
+    const shell = await open.shell;
+    const { signal } = open.cancel;
+    if (signal.aborted) shell.close();
+    signal.addEventListener("abort", () => shell.close());
+    const decoder = new TextDecoder();
+    shell.onOutput((_stream, bytes) => open.outbox.push(decoder.decode(bytes, { stream: true })));
+    return await shell.exited.finally(() => shell.close());
+  }
+}

@@ -1,0 +1,85 @@
+// Every page at three sizes and in dark mode: accessible, no wider than the window, and with a screenshot in dist/screenshots.
+
+import { join } from "node:path";
+import axe from "axe-core";
+import type { Page } from "playwright-core";
+import { expect, test } from "vitest";
+import { expectText, go, terminalOf } from "./chromium.ts";
+import { shops } from "./shop.ts";
+
+const openShop = shops();
+const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots");
+/** Paths, each with a text that is there when it has loaded. */
+const PAGES = {
+  "": "shop_mail does not run",
+  "services/shop_web": "peak",
+  "services/shop_web/logs": "8 lines",
+  "services/shop_api/versions": "+ container.image: api:3.2",
+  "services/shop_mail/placement": "Change labels",
+  "services/shop_web/settings": "container.env.PASSWORD••••••",
+  nodes: "Docker",
+  "nodes/n1": "peak",
+  tasks: "shop_worker.3",
+  jobs: "0 0 29 2 *",
+  "jobs/shop_report": "There are no runs",
+  volumes: "shop_data",
+  certificates: "shop.example.com",
+  events: "service.created",
+  audit: "stack.deploy",
+  deploy: "Show the plan",
+};
+
+async function expectUsable(page: Page, name: string): Promise<void> {
+  await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), caret: "initial" });
+  const violations = await page.evaluate<readonly axe.Result[]>(
+    `axe.run({ iframes: false, preload: false, resultTypes: ["violations"] }).then((all) => all.violations)`,
+  );
+  expect
+    .soft(
+      violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`),
+      name,
+    )
+    .toEqual([]);
+  expect.soft(await page.evaluate("document.documentElement.scrollWidth - innerWidth"), name).toBe(0);
+}
+
+test.each([
+  ["desktop", "light", 1_280, 800],
+  ["desktop", "dark", 1_280, 800],
+  ["tablet", "dark", 768, 1_024],
+  ["phone", "light", 375, 812],
+] as const)("every page is accessible and fits on a %s in %s mode", async (device, colorScheme, width, height) => {
+  const { page, main } = await openShop();
+  const look = `${device}-${colorScheme}`;
+  await page.setViewportSize({ width, height });
+  await page.emulateMedia({ colorScheme });
+  await page.evaluate(axe.source);
+  for (const [path, text] of Object.entries(PAGES)) {
+    await go(page, path);
+    await expectText(main, text);
+    await expectUsable(page, `${look}/${path.replaceAll("/", "-") || "overview"}`);
+  }
+  await page.getByLabel("Compose file").fill("name: shop\nservices:\n  web:\n    image: web:v2\n");
+  await page.getByRole("button", { name: "Show the plan" }).click();
+  await expectText(main, "This removes");
+  await expectUsable(page, `${look}/plan`);
+  await go(page, "services/shop_web");
+  await page.getByRole("button", { name: "Change environment" }).click();
+  await expectText(page.getByRole("dialog"), "Remove");
+  await expectUsable(page, `${look}/dialog`);
+  await page.keyboard.press("Escape");
+  await page.getByLabel("Shell in shop_web.1").click();
+  await expectText(terminalOf(page), "/app");
+  await expectUsable(page, `${look}/shell`);
+});
+
+test("the files of the first page weigh at most 30 KB", async () => {
+  const { page } = await openShop();
+  const sizes = await page.evaluate<readonly number[]>(
+    "performance.getEntries().flatMap((entry) => entry.encodedBodySize || [])",
+  );
+  const sum = sizes.reduce((total, size) => total + size);
+  process.stdout.write(`the first page: ${sum} bytes in ${sizes.length} answers\n`);
+  expect(sizes.length).toBeGreaterThan(3);
+  expect(sum).toBeLessThanOrEqual(30_000);
+});

@@ -1,0 +1,190 @@
+// What people do in the dashboard, and what it does when things go wrong.
+
+import { expect, test } from "vitest";
+import { deploy } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { change, expectText, go, terminalOf, visit } from "./chromium.ts";
+import { shops } from "./shop.ts";
+
+const openShop = shops();
+
+test("a service with a wrong image is fixed, and a shell is entered and left, with the keyboard alone", async () => {
+  const { page, main, backend } = await openShop();
+  const { keyboard } = page;
+  const enter = async (text: string): Promise<void> => {
+    for (let tabs = 0; tabs < 30 && (await page.evaluate("document.activeElement.textContent")) !== text; tabs++)
+      await keyboard.press("Tab");
+    await keyboard.press("Enter");
+  };
+  await expectText(page.getByLabel("Problem of shop_mail"), /Why: image mailer:1.O was not found.*What to do/);
+  await enter("Change image");
+  await keyboard.press("Enter");
+  await expectText(page.getByRole("alert"), "has this image already");
+  await keyboard.press("Control+a");
+  await keyboard.type("mailer:1.0\n");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  backend.run(20_000);
+  await expectText(main, "no problems");
+  await keyboard.type("/mail");
+  await keyboard.press("Tab");
+  await keyboard.press("Enter");
+  await expectText(main, "shop_mail.1");
+  await enter("Shell");
+  await expectText(terminalOf(page), "/app");
+  await keyboard.press("Shift+Tab");
+  await expectText(page.locator("button:focus"), "New shell");
+});
+
+test("an update is paused, resumed, promoted and rolled back from the overview", async () => {
+  const { page, backend } = await openShop("deployer");
+  const update = page.getByLabel("Update of shop_api");
+  for (const [verb, text] of Object.entries({
+    Pause: ", paused",
+    Resume: "Promote",
+    Promote: "of 6 done",
+    "Roll back": "rollback from version 2 to 1",
+  })) {
+    await change(update, verb);
+    backend.run(500);
+    await expectText(update, text);
+  }
+});
+
+test("the buttons of a service, a node and a job change the cluster, and a refusal stays in the dialog", async () => {
+  const { page, main, client, backend } = await openShop();
+  await go(page, "services/shop_web/versions");
+  await change(main, "Scale", { Replicas: "2" });
+  await change(main, "Change environment", { "Name 1": "SECRET", "Name 2": "LINES", "Value 2": "a\nb" });
+  await expectText(main, "− container.env.PASSWORD: ••••••");
+  await change(main, "Show maintenance page");
+  const { spec, maintenance, desired } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
+  expect([spec.template.container.env, maintenance, desired]).toEqual([{ SECRET: "hunter2", LINES: "a\nb" }, true, 2]);
+  await change(main, "End maintenance");
+  await change(page.getByLabel("Version 1"), "Roll back");
+  await expectText(page.getByLabel("Version 1"), "current");
+  await change(main, "Restart");
+  await page.getByRole("button", { name: "Scale" }).click();
+  await page.getByLabel("Replicas").fill("99999999");
+  await page.keyboard.press("Enter");
+  await expectText(page.getByRole("dialog").getByRole("alert"), "replicas");
+  await page.keyboard.press("Escape");
+  await go(page, "services/shop_cache/settings");
+  await change(main, "Change command", { "Command, as a list in JSON": '["serve", "a b"]' });
+  await expectText(main, 'container.command["serve","a b"]');
+  await go(page, "nodes/n2");
+  await change(main, "Change labels", { "Name 1": "disk", "Value 1": "ssd" });
+  await change(main, "Drain");
+  await expectText(main, /drained.*disk=ssd/);
+  await go(page, "jobs/shop_report");
+  await change(main, "Run now");
+  backend.run(2_000);
+  await expectText(main, /Logs of run 1.*listening/);
+  await go(page, "audit");
+  await expectText(main, "service.restart");
+  await client("POST /v1/jobs/{ref}/suspend", { ref: "shop_report" });
+  await expectText(main, "job.suspend");
+});
+
+test("a Compose file is refused with its line, uploaded as UTF-16, and deployed only with a current plan", async () => {
+  const { page, main } = await openShop();
+  const showPlan = (): Promise<void> => page.getByRole("button", { name: "Show the plan" }).click();
+  const upload = (buffer: Buffer): Promise<void> =>
+    page.getByLabel("Or upload it").setInputFiles({ name: "a.yaml", mimeType: "text/plain", buffer });
+  await go(page, "deploy");
+  await upload(Buffer.from([0xc3, 0x28]));
+  await expectText(page.getByRole("alert"), "is not valid UTF-8");
+  await page.getByLabel("Compose file").fill("services:\n  web:\n    imag: web:v1\n");
+  await showPlan();
+  await expectText(page.getByRole("alert"), "line 3");
+  await upload(Buffer.from("\ufeffname: blog\r\nservices:\r\n  web:\r\n    image: blog:${TAG:-1}\r\n", "utf16le"));
+  await expectText(main, "The plan appears here");
+  await showPlan();
+  await expectText(main, /Plan for blog.*blog:1/);
+  await page.getByLabel("Variables").fill("TAG=2");
+  await expectText(main, "The plan appears here");
+  await showPlan();
+  await page.getByRole("button", { name: "Deploy blog" }).click();
+  await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
+});
+
+test("HTML in names, labels, reasons and logs is shown as text", async () => {
+  const { page, main, backend } = await openShop();
+  const html = `"><img src=x onerror=alert(1)></a>%`;
+  const { model } = backend;
+  const { mode, template } = serviceOf("a", "b", { image: html });
+  // past the API, which refuses such names
+  model.node(html, { note: html });
+  model.missing.add(html);
+  model.deploy(html, mode, { ...template, container: { ...template.container, labels: { note: html } } });
+  backend.logsOf = () => ({ lines: [{ stream: "stderr", at: "no time", text: `log \u001b[31m${html}` }] });
+  backend.run(1_000);
+  const name = encodeURIComponent(html);
+  const texts = {
+    "": "Why: image ",
+    tasks: "image ",
+    [`nodes/${name}`]: "note=",
+    [`services/${name}/settings`]: "labels.note",
+    [`services/${name}/logs`]: "log ",
+  };
+  for (const [path, before] of Object.entries(texts)) {
+    await go(page, path);
+    await expectText(main, before + html);
+    expect(await main.locator("img").count()).toBe(0);
+  }
+});
+
+test("eight tabs follow logs at once, with the replicas merged by time", async () => {
+  const { page } = await openShop();
+  for (let tabs = 0; tabs < 8; tabs++) {
+    const tab = await page.context().newPage();
+    await tab.goto(`${page.url()}services/shop_search/logs`);
+    await expectText(tab.getByRole("log"), /listening.*listening.*cart 200.*cart 200/);
+  }
+});
+
+test("a viewer gets no buttons and no shell, and sees nothing after the token is revoked", async () => {
+  const { page, main, client } = await openShop("viewer");
+  expect(await page.getByRole("button").count()).toBe(0);
+  await go(page, "tasks");
+  await expectText(main, "Logs");
+  expect(await page.getByRole("link", { name: /Shell|Deploy|Audit/ }).count()).toBe(0);
+  await client("DELETE /v1/tokens/{ref}", { ref: "viewer 1" });
+  await expectText(page.getByRole("alert"), "revoked");
+  expect(await main.innerText()).not.toContain("shop");
+});
+
+test("a second browser needs a new link, and both say when the command has ended", async () => {
+  const { page, browser, cli, link } = await openShop();
+  const { page: other } = await visit(browser, cli.stdout.split("\n")[0] ?? "");
+  await expectText(other.getByRole("alert"), "Each link works once");
+  await other.goto(link());
+  await expectText(other.getByRole("main"), "shop_web");
+  cli.interrupt();
+  for (const each of [page, other]) await expectText(each.getByRole("alert"), /run it again.*last known state/);
+  await other.context().close();
+});
+
+test("1,000 more tasks arrive without a request, and the list stays short and can be searched", async () => {
+  const { page, main, client, backend } = await openShop();
+  const asked: string[] = [];
+  page.on("websocket", (socket) =>
+    socket.on("framesent", ({ payload }) => asked.push(...(String(payload).match(/GET [^"]+/) ?? []))),
+  );
+  await go(page, "tasks");
+  await page.reload();
+  await expectText(main, "24 of 24");
+  for (let number = 5; number <= 10; number++) backend.model.node(`n${number}`);
+  await deploy(
+    client,
+    stackOf(
+      "many",
+      Array.from({ length: 50 }, (_, at) => serviceOf("many", `s${at}`, { replicas: 20 })),
+    ),
+  );
+  backend.run(2_000);
+  await expectText(main, "1024 of 1024");
+  expect(await page.locator("tbody tr").count()).toBe(50);
+  await page.getByLabel("Filter tasks").fill("s49.20");
+  await expectText(main, /1 of 1024.*many_s49.20/);
+  expect(asked).toEqual(["GET /v1/version", "GET /v1/watch"]);
+});

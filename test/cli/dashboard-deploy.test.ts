@@ -1,0 +1,82 @@
+// A Compose file from the browser gets nothing of the user's machine, and is deployed only as it was planned.
+
+import { existsSync, mkdtempSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { deployUpload } from "../../src/cli/dashboard-deploy.ts";
+import type { Upload } from "../../src/dashboard/protocol.ts";
+import { refusal, serve } from "../api/serving.ts";
+import { Harness } from "./harness.ts";
+
+const NEW = { confirmed: { index: undefined } };
+
+async function machine() {
+  const { client } = await serve();
+  const cwd = mkdtempSync(join(tmpdir(), "davit-upload-"));
+  writeFileSync(join(cwd, ".env"), "IN_FILE=private\n");
+  const context = new Harness({ client, cwd, env: { IN_SHELL: "private", HOME: cwd } }).context();
+  const send = (web: object, top: object = {}, rest: Partial<Upload> = {}) =>
+    deployUpload(context, {
+      name: "shop",
+      variables: "",
+      files: [],
+      compose: JSON.stringify({ services: { web: { image: "web:v1", ...web } }, ...top }),
+      ...rest,
+    });
+  return { client, cwd, send };
+}
+
+test("every key that names a file of this machine is refused", async () => {
+  const { send, cwd } = await machine();
+  const file = join(cwd, ".env");
+  const cases: readonly (readonly [object, object?])[] = [
+    [{ env_file: file }],
+    [{ env_file: ".env" }],
+    [{ label_file: file }],
+    [{ extends: { file, service: "a" } }],
+    [{ volumes: ["./.env:/a:ro"] }],
+    [{ volumes: ["./data:/data"] }],
+    [{}, { include: [file] }],
+    [{ configs: ["a"] }, { configs: { a: { file } } }],
+    [{ secrets: ["a"] }, { secrets: { a: { file } } }],
+  ];
+  for (const [web, top] of cases)
+    expect(JSON.stringify((await refusal(send(web, top))).details)).toContain("reads nothing on this machine");
+});
+
+test("a function and the command of a secret are refused, and nothing runs", async () => {
+  const { send, cwd } = await machine();
+  const secrets = { a: { "x-davit": { command: ["/usr/bin/touch", join(cwd, "ran")] } } };
+  expect((await refusal(send({ secrets: ["a"] }, { secrets }))).details[0]?.message).toContain("runs none");
+  const code = { image: undefined, "x-davit": { function: "./a.ts" } };
+  expect((await refusal(send(code))).details[0]?.message).toContain("runs none");
+  expect(existsSync(join(cwd, "ran"))).toBe(false);
+});
+
+test("variables and files come from the upload alone", async () => {
+  const { send, client } = await machine();
+  const web = { environment: ["A=${IN_SHELL}${IN_FILE}${GIVEN}", "IN_SHELL"], env_file: "web.env", secrets: ["a"] };
+  const upload = { ...NEW, variables: "GIVEN=yes${IN_SHELL}\r\n", files: [{ name: "web.env", data: btoa("B=2") }] };
+  await send(web, { secrets: { a: { environment: "GIVEN" } } }, upload);
+  const { env, mounts } = (await client("GET /v1/services/{ref}", { ref: "shop_web" })).spec.template.container;
+  expect(env).toEqual({ A: "yes", B: "2" });
+  expect(mounts).toMatchObject([{ kind: "secret" }]);
+});
+
+test("a plan changes nothing, and is refused after somebody else has changed the stack", async () => {
+  const { send, client } = await machine();
+  await send({});
+  expect(await client("GET /v1/services")).toEqual([]);
+  const { index } = await send({}, {}, NEW);
+  await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
+  for (const seen of [NEW, { confirmed: { index } }])
+    expect((await refusal(send({}, {}, seen))).code).toBe("out_of_sequence");
+});
+
+test("a stack without a name or an active service is refused", async () => {
+  const { send } = await machine();
+  expect((await refusal(send({}, {}, { name: "" }))).message).toContain("has no name");
+  expect((await refusal(send({ profiles: ["a"] }))).message).toContain("no service is active");
+  expect((await send({}, { name: "blog" }, { name: "" })).stack).toBe("blog");
+});

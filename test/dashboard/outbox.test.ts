@@ -1,0 +1,26 @@
+// Streams to a page that reads at its own speed.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { Outbox } from "../../src/dashboard/outbox.ts";
+
+test("each item arrives in order or is counted as skipped, in one bounded batch for each request", () => {
+  const large = "x".repeat(1_500_000);
+  const property = fc.property(fc.array(fc.constantFrom("more", "small", large), { minLength: 15 }), (steps) => {
+    let [pushed, next, allowed] = [0, 0, 1];
+    const outbox = new Outbox((items, skipped) => {
+      expect(allowed--).toBe(1);
+      expect(JSON.stringify(items).length).toBeLessThan(4_200_000);
+      next += skipped;
+      for (const [number] of items as readonly [number][]) expect(number).toBe(next++);
+    });
+    for (const step of [...steps, "more"]) {
+      if (step === "more") {
+        allowed = 1;
+        outbox.flush();
+      } else outbox.push([pushed++, step]);
+    }
+    expect(next).toBe(pushed);
+  });
+  fc.assert(property, { numRuns: 20 });
+});

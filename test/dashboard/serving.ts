@@ -1,0 +1,20 @@
+// `davit dashboard` in this process, for one test.
+
+import { expect, onTestFinished } from "vitest";
+import { Harness, type HarnessOptions } from "../cli/harness.ts";
+
+/** Only what hangs takes so long, however busy the machine is. */
+export const PATIENT = { timeout: 30_000 };
+
+export type RunningDashboard = { readonly cli: Harness; readonly link: () => string; readonly ended: Promise<number> };
+
+export async function runDashboard(
+  options: HarnessOptions,
+  flags: readonly string[] = ["--no-open"],
+): Promise<RunningDashboard> {
+  const cli = new Harness(options);
+  const ended = cli.run("dashboard", ...flags);
+  onTestFinished(() => cli.interrupt());
+  await expect.poll(() => cli.screen, PATIENT).toContain("#login=");
+  return { cli, ended, link: () => cli.stdout.trim().split("\n").at(-1) ?? "" };
+}

@@ -1,0 +1,80 @@
+// The dashboard of the built binary in a browser, with real hosts: from a service that does not run to an update and back.
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import type { Browser } from "playwright-core";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { change, expectText, go, startChromium, terminalOf, visit } from "../browser/chromium.ts";
+import { BINARY, type Cluster, sharedCluster } from "./cluster.ts";
+import { testLab } from "./lab.ts";
+
+const lab = testLab();
+let cluster: Cluster;
+let browser: Browser;
+let dashboard: ChildProcess;
+let link: string;
+
+beforeAll(async () => {
+  cluster = await sharedCluster(lab);
+  browser = await startChromium();
+  const child = spawn(BINARY, ["dashboard", "--no-open"], {
+    cwd: "/",
+    env: cluster.coordinator.environment,
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  dashboard = child;
+  link = String(await once(child.stdout, "data")).trim();
+});
+afterAll(async () => {
+  dashboard.kill("SIGINT");
+  await browser.close();
+  await cluster.down();
+});
+
+const COMPOSE = `
+name: shop
+services:
+  web: { image: "${lab.registry}/web:v1", deploy: { replicas: 2 } }
+  mail:
+    image: ${lab.registry}/web:v1
+    command: [sh, -c, 'test "$$SMTP" || { echo "<b>SMTP</b> is not set"; exit 3; }; exec /bin/serve']
+`;
+
+test("a user deploys, fixes a service, reads logs, uses a shell, updates and rolls back", async () => {
+  const { page, faults } = await visit(browser, link);
+  const main = page.getByRole("main");
+  const expectVersionInShell = async (version: string): Promise<void> => {
+    await go(page, "services/shop_web");
+    await page.getByLabel("Shell in shop_web.1").click();
+    await expectText(terminalOf(page), "#");
+    await page.keyboard.type("echo runs-$WEB_VERSION; exit 7\n");
+    await expectText(terminalOf(page), `runs-${version}`);
+    await expectText(main, "ended with code 7");
+  };
+  await page.getByRole("link", { name: "Deploy", exact: true }).click();
+  await page.getByLabel("Compose file").fill(COMPOSE);
+  await page.getByRole("button", { name: "Show the plan" }).click();
+  await page.getByRole("button", { name: "Deploy shop" }).click();
+  const problem = page.getByLabel("Problem of shop_mail");
+  await expectText(problem, "<b>SMTP</b> is not set");
+  await change(problem, "Change environment", { "Name 1": "SMTP", "Value 1": "mail" });
+  await expectText(main, /no problems.*shop_mailhealthy.*shop_webhealthy/);
+
+  await go(page, "services/shop_web/logs");
+  for (const slot of [1, 2]) await expectText(page.getByRole("log"), new RegExp(`shop_web.${slot} n\\d web v1 ready`));
+  await change(main, "Change image", { Image: `${lab.registry}/web:v2` });
+  await expectText(page.getByRole("log"), "web v2 ready");
+  await expectText(main, /Version2.*Last update/);
+  await expectVersionInShell("v2");
+
+  await go(page, "services/shop_web");
+  await expectText(main, /Memorypeak [1-9]/);
+  await cluster.coordinator.stop();
+  await expectText(page.getByRole("alert"), "last known state");
+  await cluster.coordinator.start();
+  await expectText(page.getByRole("banner"), "live");
+  await change(main, "Roll back");
+  await expectText(main, /Version1.*Last update/);
+  await expectVersionInShell("v1");
+  expect(faults).toEqual([]);
+});
