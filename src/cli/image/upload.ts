@@ -29,6 +29,7 @@ export async function uploadImage(
   const client = await context.client();
   const blobs = blobsOf(image);
   const progress = new Progress(context, name, totalBytes(blobs));
+  const told = new Set<string>();
   for (let failures = 0, leastBytes = Infinity; ; failures++) {
     try {
       const missing = await client("POST /v1/image-uploads", {
@@ -47,7 +48,8 @@ export async function uploadImage(
       progress.clear();
       const waitMs = RETRY_MS[failures];
       if (!(error instanceof DavitError) || !PASSING.has(error.code) || waitMs === undefined) throw error;
-      note(context, `${name}: ${error.message}; continuing in ${waitMs / 1_000} s`);
+      if (!told.has(error.message)) note(context, `${name}: ${error.message}; waiting to continue`);
+      told.add(error.message);
       await pause(context, waitMs);
     }
   }
