@@ -10,13 +10,17 @@ import { Vitals } from "./vitals.ts";
 const LOAD_WITHIN_MS = 30_000;
 /** Options of Bun's own server that a default export may have, and that davit decides. */
 const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
+/** Lines in the text of an error: an excerpt of the bundle, whose numbers are not those of the source, and calls inside davit. */
+const NOT_THE_USERS = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
 const ENDED_BY_SIGTERM = 143;
 
 /** Resolves with the exit code. */
 export async function runFunction([packed = "."]: readonly string[]): Promise<number> {
   let folder = packed;
   const report: Report = (text, ...errors) => {
-    const shown = errors.map((error) => Bun.inspect(error).replaceAll(`${folder}/`, "").trimEnd());
+    const shown = errors.map((error) =>
+      Bun.inspect(error).replaceAll(NOT_THE_USERS, "").replaceAll(`${folder}/`, "").trimEnd(),
+    );
     console.error(["davit", text, ...shown].join(": "));
   };
   // the first process of a container ignores signals for which it has no handler

@@ -1,0 +1,214 @@
+// Functions on real hosts, as a user deploys them: HTTPS, npm packages, an update under load, handlers that fail, schedules and sleep.
+
+import { spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import type { ServiceView } from "../../src/contract/services.ts";
+import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
+import { testLab } from "./lab.ts";
+import { Ledger } from "./ledger.ts";
+import { LabStack } from "./stack.ts";
+
+const ROOT = join(import.meta.dirname, "..", "..");
+const WAIT_MS = 60_000;
+const REQUESTS_PER_SECOND = 1_000;
+const FAULTY = `const kept = [];
+  export default { async fetch(request) {
+  const { pathname } = new URL(request.url);
+  if (pathname === "/throw") throw new Error("out of stock");
+  if (pathname === "/hang") await new Promise(() => {});
+  while (pathname === "/loop");
+  while (pathname === "/leak") { kept.push(Buffer.alloc(2e6, 1)); await Bun.sleep(10); }
+  return new Response("fine");
+} };`;
+
+const lab = testLab();
+const cwd = mkdtempSync(join(tmpdir(), "davit-functions-"));
+let cluster: Cluster;
+let ca: string;
+
+beforeAll(async () => {
+  cluster = await sharedCluster(lab);
+  cpSync(join(ROOT, "examples", "function"), cwd, {
+    recursive: true,
+    filter: (path) => !path.endsWith("node_modules"),
+  });
+  symlinkSync(join(ROOT, "node_modules"), join(cwd, "node_modules"));
+});
+afterAll(async () => {
+  rmSync(cwd, { recursive: true });
+  await cluster.down();
+});
+
+function davit(...argv: readonly string[]): Promise<string> {
+  return cluster.coordinator.must(argv, { cwd });
+}
+
+function answering(expression: string): string {
+  return `export default {\n  fetch: async (request: Request, env) => new Response(${expression}),\n};\n`;
+}
+
+/** Deploys NAME.ts as NAME.test, and waits for its certificate. */
+async function deploy(name: string, source: string, ...flags: readonly string[]): Promise<string> {
+  writeFileSync(join(cwd, `${name}.ts`), source);
+  const said = await davit("function", "deploy", `${name}.ts`, "--host", `${name}.test`, ...flags);
+  await untilServed(name);
+  return said;
+}
+
+async function untilServed(name: string, path = "/"): Promise<void> {
+  await waitUntil(`all nodes serve ${name}.test`, WAIT_MS, async () => {
+    ca = (await cluster.coordinator.cli(["certificate", "authority"])).stdout;
+    const answers = await Promise.all(cluster.nodes.map((node) => ask(name, path, node).catch(String)));
+    return answers.every((answer) => /^\d{3} /.test(answer) && !answer.startsWith("503"));
+  });
+}
+
+/** Status and text, over HTTPS with a checked certificate. */
+async function ask(name: string, path = "/", node = "n1"): Promise<string> {
+  const host = `${name}.test`;
+  const answer = await fetch(`https://${lab.ip(node)}${path}`, {
+    headers: { host },
+    tls: { ca, serverName: host },
+    keepalive: false,
+  });
+  return `${answer.status} ${(await answer.text()).trim()}`;
+}
+
+async function logsOf(name: string): Promise<string> {
+  const { stdout, stderr } = await cluster.coordinator.cli(["function", "logs", name]);
+  return stdout + stderr;
+}
+
+test("three lines get an HTTPS address, and the same file again changes nothing", async () => {
+  const source = answering("`${request.url} as ${process.getuid()}`");
+  expect(await deploy("hello", source)).toContain("https://hello.test/");
+  for (const node of cluster.nodes) expect(await ask("hello", "/a", node)).toBe("200 https://hello.test/a as 65534");
+  const again = ["function", "deploy", join(cwd, "hello.ts"), "--host", "hello.test"];
+  expect(await cluster.coordinator.must(again, { cwd: "/" })).toContain("nothing to change");
+  expect(await davit("function", "ls")).toMatch(/hello +1\/1 +1 +https:\/\/hello.test\//);
+});
+
+test("a version that cannot start names its line, and the one before keeps answering", async () => {
+  writeFileSync(join(cwd, "hello.ts"), `${answering('"new"')}throw new Error("no database");\n`);
+  await expect(davit("function", "deploy", "hello.ts", "--host", "hello.test")).rejects.toThrow("hello.ts:4");
+  expect(await ask("hello")).toContain("as 65534");
+  await davit("service", "rollback", "fn-hello_hello");
+});
+
+test("a function of 5 MB reads a secret, finds a service by name and calls out over HTTPS", async () => {
+  await cluster.coordinator.must(["secret", "create", "function-ca", "-"], { stdin: ca });
+  writeFileSync(join(cwd, "large.txt"), randomBytes(3_750_000).toString("base64"));
+  const secure = `"https://${lab.ip("n2")}/", { headers: { host: "hello.test" }, tls: { ca: env.CA, serverName: "hello.test" } }`;
+  const source = `import large from './large.txt';
+    import { rootCertificates } from "node:tls";
+    const get = async (url, options) => await (await fetch(url, options)).text();
+    ${answering(`[large.length, rootCertificates.length > 100, await get("http://hello:8080/"), await get(${secure})].join()`)}`;
+  await deploy("caller", source, "--secret", "CA=function-ca", "--network", "fn-hello_default");
+  expect(await ask("caller")).toBe("200 5000000,true,http://hello:8080/ as 65534,https://hello.test/ as 65534");
+  await davit("function", "rm", "caller", "hello");
+  await davit("secret", "rm", "function-ca");
+  expect(await davit("function", "ls")).toContain("there are no functions");
+});
+
+test("the example with npm packages is updated and rolled back under 1,000 requests a second without a failed one", async () => {
+  await davit("deploy");
+  await untilServed("quotes");
+  const ledger = new Ledger();
+  onTestFinished(() => ledger.stop());
+  const startMs = performance.now();
+  const rate = (): number => (ledger.entries.length * 1_000) / (performance.now() - startMs);
+  // up to 1,500 a second from many clients, so that slow answers on a busy machine do not lower the rate much
+  for (const node of cluster.nodes)
+    ledger.keepAsking(
+      { address: lab.ip(node), port: 443, host: "quotes.test", path: "/quote?kg=2", ca },
+      "kept",
+      200,
+      400,
+    );
+  const untilAll = (cents: number): Promise<number> =>
+    waitUntil(`all answers say ${cents}, at the full rate`, WAIT_MS, () => {
+      const last = ledger.entries.slice(-REQUESTS_PER_SECOND);
+      return (
+        rate() >= REQUESTS_PER_SECOND &&
+        last.filter(({ body }) => body === `{"cents":${cents},"currency":"EUR"}`).length === REQUESTS_PER_SECOND
+      );
+    });
+  await untilAll(240);
+  writeFileSync(join(cwd, "quotes.ts"), readFileSync(join(cwd, "quotes.ts"), "utf8").replace("= 120", "= 150"));
+  expect(await davit("deploy")).toContain("code of quotes.ts changed");
+  await untilAll(300);
+  await davit("service", "rollback", "shipping_quotes");
+  await untilAll(240);
+  await new LabStack(cluster, "shipping").untilRunning("quotes", 3, WAIT_MS);
+  await ledger.stop();
+  process.stdout.write(`functions under load: ${ledger.entries.length} requests, ${Math.round(rate())} a second\n`);
+  expect(ledger.failures).toEqual([]);
+  await davit("function", "rm", "shipping_quotes");
+});
+
+test.each([
+  ["/throw", "2s", "500 The function failed.", /GET \/throw: 500.*out of stock[^]*faulty\.ts:4/],
+  ["/hang", "2s", "504 The function did not answer in time.", /GET \/hang: 504/],
+  ["/loop", "2s", "504 The function did not answer in time.", /blocked its thread for 2 s/],
+  ["/leak", "30s", "503 The function ran out of memory.", /out of memory: the function uses \d+ of 256 MiB/],
+])(
+  "a call of %s gives the caller a status and the owner a log line, and the function goes on",
+  async (path, timeout, answer, line) => {
+    await deploy("faulty", FAULTY, "--request-timeout", timeout);
+    expect(await ask("faulty", path)).toBe(answer);
+    await waitUntil("it answers again", WAIT_MS, async () => (await ask("faulty")) === "200 fine");
+    expect(await logsOf("faulty")).toMatch(line);
+  },
+);
+
+test("scheduled runs once for each due time, with three replicas and while they sleep", async () => {
+  const source = `export default {
+    fetch() { console.log("called"); return new Response("awake"); },
+    scheduled({ scheduledTime, cron }) { console.log("due", scheduledTime, cron); },
+  };`;
+  await deploy("clock", source, "--replicas", "3", "--idle", "10s", "--schedule", "*/5 * * * * *");
+  await new LabStack(cluster, "fn-clock").untilRunning("clock", 0, WAIT_MS);
+  const asleepAtMs = Date.now();
+  const dueTimes = async (): Promise<readonly number[]> => {
+    const script = "docker ps -aq --filter label=davit.stack=fn-clock | xargs -rn1 docker logs || true";
+    const logs = await Promise.all(cluster.nodes.map((node) => lab.on(node, script)));
+    return [...logs.join("\n").matchAll(/due (\d+) \*\/5/g)].map(([, atMs]) => Number(atMs));
+  };
+  await waitUntil("it runs while asleep", WAIT_MS, async () => (await dueTimes()).some((atMs) => atMs > asleepAtMs));
+  const times = await dueTimes();
+  expect(times).toEqual([...new Set(times)].filter((atMs) => atMs % 5_000 === 0));
+  expect((await cluster.coordinator.get<ServiceView>("/v1/services/fn-clock_clock")).asleep).toBe(true);
+  expect(await logsOf("clock")).toContain("called");
+  expect(await ask("clock")).toBe("200 awake");
+  await davit("function", "rm", "clock");
+  expect(await cluster.coordinator.json(["job", "ls"])).toEqual([]);
+});
+
+test("function dev reloads when a file changes, keeps running after an error, and ends with Ctrl-C", async () => {
+  writeFileSync(join(cwd, "local.ts"), answering("env.WORD"));
+  const child = spawn(BINARY, ["function", "dev", "local.ts", "--port", "0", "-e", "WORD=one"], { cwd });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  let said = "";
+  child.stderr.on("data", (bytes: Buffer) => (said += bytes.toString()));
+  await waitUntil("it listens", WAIT_MS, () => said.includes("listening"));
+  const page = (): Promise<string> =>
+    fetch(/http:[^;]+/.exec(said)?.[0] ?? "").then(
+      (answer) => answer.text(),
+      () => "no answer",
+    );
+  writeFileSync(join(cwd, "local.ts"), `import { word } from './word';\n${answering("word")}`);
+  await waitUntil("it names the missing file", WAIT_MS, () => said.includes("local.ts:1:"));
+  expect(await page()).toBe("one");
+  for (const word of ["two", "three"]) {
+    writeFileSync(join(cwd, "word.ts"), `export const word = "${word}";`);
+    await waitUntil(`it answers ${word}`, WAIT_MS, async () => (await page()) === word);
+  }
+  child.kill("SIGINT");
+  expect(await once(child, "exit")).toEqual([0, null]);
+  expect(await page()).toBe("no answer");
+});
