@@ -2,8 +2,11 @@
 // its turn, is no problem. The hints name no commands, because they are also read in a browser. Pure.
 
 import type { ServiceView } from "../contract/services.ts";
+import { currentVersion } from "../core/commands/versions.ts";
+import { heldBack } from "../core/facts/dependencies.ts";
+import { runsOf } from "../core/facts/jobs.ts";
 import { isHalted } from "../core/facts/rollouts.ts";
-import { hasFailed, isFinished, isHealthy, isOnLostNode, taskName } from "../core/facts/tasks.ts";
+import { hasFailed, isFinished, isHealthy, isOnLostNode } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
@@ -14,6 +17,7 @@ type Rule = {
   readonly hint: string;
 };
 
+/** A new attempt keeps the reason of the one before until it runs. Rules look at the reason too, so that the hint stays with it. */
 const RULES: readonly Rule[] = [
   {
     applies: (task, _, world) => isOnLostNode(world, task),
@@ -24,15 +28,20 @@ const RULES: readonly Rule[] = [
     hint: "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it",
   },
   {
+    applies: (_, status) => hasWarning(status),
+    hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
+  },
+  {
     applies: (_, status) => hasFailed(status) && status?.reason.startsWith("image ") === true,
     hint: "change the service's image to one that the nodes can pull",
   },
   {
-    applies: (_, status) => status?.state === "rejected",
+    applies: (_, status) =>
+      status?.state === "rejected" || (hasFailed(status) && /^(start|create) container/.test(status?.reason ?? "")),
     hint: "the node cannot start the container: remove the cause there, or correct the Compose file and deploy it again",
   },
   {
-    applies: (_, status) => status?.healthy === false || status?.probeAnswer !== undefined,
+    applies: (_, status) => status?.healthy === false || status?.reason.startsWith("unhealthy") === true,
     hint: "read the task's logs, then correct the program or its health check",
   },
   {
@@ -47,13 +56,48 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   const { state } = world;
   const rollout = state.rollout.get(service.id);
   const hasHalted = rollout?.fromVersion !== undefined && isHalted(rollout);
-  const unwell = live.filter((task) => !isHealthy(world, task) && !isFinished(state, task));
+  const unwell = live.filter((task) =>
+    isHealthy(world, task) ? hasWarning(state.taskStatus.get(task.id)) : !isFinished(state, task),
+  );
   for (const { applies, hint } of RULES) {
     const task = unwell.find((one) => applies(one, state.taskStatus.get(one.id), world));
     if (task === undefined) continue;
+    const view = taskView(world, task);
     // a container that runs again no longer has the reason of the one before
-    const reason = `${taskName(task, state)}: ${taskView(world, task).reason || "it ended, and is starting again"}`;
+    const isRetry =
+      view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
+    const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     return { reason, hint: hasHalted ? `${hint}. Or roll back to the previous version` : hint, taskId: task.id };
   }
+  const held = unwell.find(({ waitsFor }) => waitsFor === "service");
+  if (held?.waiting !== undefined && waitsInVain(world, service))
+    return { reason: held.waiting, hint: "repair the service or job that it depends on" };
   return hasHalted ? { reason: rollout.message, hint: "resume the update, or roll back" } : undefined;
+}
+
+/** It counts as healthy, but its agent says that it does not listen. */
+function hasWarning(status: TaskStatus | undefined): boolean {
+  return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;
+}
+
+/** Follows depends_on to the first service that waits for no other, and says whether that one has failed. */
+function waitsInVain(world: World, waiting: Service): boolean {
+  const { state } = world;
+  const seen = new Set<Service>();
+  let service = waiting;
+  while (!seen.has(service)) {
+    seen.add(service);
+    const { id } = service;
+    const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
+    const held = heldBack(world, service, currentVersion(state, service), tasks);
+    if (held === undefined) return seen.size > 1 && isBroken(world, service, tasks);
+    service = held.by;
+  }
+  return false;
+}
+
+function isBroken(world: World, service: Service, tasks: readonly Task[]): boolean {
+  if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
+  const live = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
+  return serviceProblem(world, service, live) !== undefined;
 }

@@ -4,7 +4,9 @@ import { expect, test } from "vitest";
 import { serviceViews } from "../../src/api/services.ts";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { JOB, template, WorldModel } from "../fakes/world-model.ts";
+import { deploy, serve } from "./serving.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 
@@ -31,6 +33,8 @@ test.each([
   [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image"],
   [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container"],
   [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check"],
+  [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check"],
+  [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached"],
   [{ state: "failed", reason: "exit code 1" }, "read the task's logs"],
 ] as const)("a task with the status %j is named with its reason and a hint", (status, hint) => {
   const model = deployed();
@@ -69,4 +73,36 @@ test("a failed update suggests a rollback, which ends the problem", () => {
   model.goBack("web", 1);
   model.run(12_000);
   expect(problemIn(model)).toBeUndefined();
+});
+
+test.each(["service", "job"])("services that wait for a %s have a problem only when it has failed", async (kind) => {
+  const { backend, client } = await serve();
+  backend.model.node("n1");
+  const after = (name: string, service: string, condition: "service_healthy" | "service_completed_successfully") => ({
+    ...serviceOf("shop", name),
+    dependsOn: [{ service, condition, required: true, restart: false }],
+  });
+  const image = "first:v1";
+  const isJob = kind === "job";
+  const first = isJob
+    ? { ...serviceOf("shop", "a", { image, mode: { kind: "global-job" } }), job: JOB }
+    : serviceOf("shop", "a", { image });
+  await deploy(
+    client,
+    stackOf("shop", [
+      first,
+      after("b", "shop_a", isJob ? "service_completed_successfully" : "service_healthy"),
+      after("c", "shop_b", "service_healthy"),
+    ]),
+  );
+  const reasons = (): unknown =>
+    serviceViews(backend.world())
+      .slice(1)
+      .map(({ problem }) => problem?.reason.split(":")[0]);
+  backend.model.rest();
+  expect(reasons()).toEqual([undefined, undefined]);
+  for (const { id, nodeId } of backend.model.state.task.values())
+    if (nodeId !== undefined) backend.model.status(id, { state: "failed", reason: "exit code 1", exhausted: isJob });
+  backend.model.rest();
+  expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
 });
