@@ -143,10 +143,15 @@ const logs = buildCommand<LogFlags, [string], CliContext>({
     flags: LOG_FLAGS,
   },
   async func(flags, ref) {
-    const services = servicesOf(named(await listFunctions(await this.client()), ref));
+    const client = await this.client();
+    const found = named(await listFunctions(client), ref);
+    const runs =
+      found.job === undefined ? [] : await client("GET /v1/services/{ref}/tasks", { ref: found.job.id, all: true });
+    // "no task has run yet" would seem to be about the function
+    const services = runs.length > 0 || flags.follow ? servicesOf(found) : [found.service];
     await Promise.all(
       services.map(({ id }) =>
-        printLogs(this, flags, async (client, query, signal) => client.serviceLogs(id, query, signal)),
+        printLogs(this, flags, async (_, query, signal) => client.serviceLogs(id, query, signal)),
       ),
     );
   },

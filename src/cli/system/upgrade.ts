@@ -353,7 +353,7 @@ const NODE_WORDS: Readonly<Record<NodeStep["way"], string>> = {
 function renderPlan(step: keyof typeof COORDINATOR_WORDS, steps: readonly NodeStep[]): string {
   const rows = steps.map(({ node, way }) => [node.name, node.agentVersion, NODE_WORDS[way]]);
   const table = renderTable(["WHERE", "VERSION", "WHAT"], [["coordinator", "", COORDINATOR_WORDS[step]], ...rows]);
-  return `${table}\nNodes are changed one after the other. No container restarts.`;
+  return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
 }
 
 /** Whether all connected nodes report the coordinator's version. Only the coordinator can tell two builds of it apart, so it is still asked. */

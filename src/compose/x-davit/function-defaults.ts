@@ -4,8 +4,8 @@ import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, written } from "../tree/node.ts";
 
-/** `unless`: another way to set the same. */
-type Default = readonly [path: string, value: string, unless?: string];
+/** `unless`: keys with which the file decides it in another way. */
+type Default = readonly [path: string, value: string, ...unless: string[]];
 
 const REFUSED = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
 const OF_ALL: readonly Default[] = [
@@ -19,10 +19,10 @@ const OF_ALL: readonly Default[] = [
 /** All new tasks start at once, and an old one stops only when its successor is ready. */
 const OF_SERVERS: readonly Default[] = [
   ["expose", String(FUNCTION_PORT)],
-  ["deploy.update_config.order", "start-first"],
-  ["deploy.update_config.parallelism", "0", "x-davit.update.parallelism"],
-  ["deploy.rollback_config.order", "start-first"],
-  ["deploy.rollback_config.parallelism", "0", "x-davit.rollback.parallelism"],
+  ...["update", "rollback"].flatMap((key): readonly Default[] => [
+    [`deploy.${key}_config.parallelism`, "0", `x-davit.${key}.parallelism`, `deploy.${key}_config`],
+    [`deploy.${key}_config.order`, "start-first"],
+  ]),
 ];
 
 /** A service that is no function stays as it is. */
@@ -59,8 +59,8 @@ function withRoutePorts(extension: MapNode): MapNode {
   return withEntry(extension, "ingress", { ...routes, items });
 }
 
-function withDefault(map: MapNode, [path, value, unless = path]: Default): MapNode {
-  if ((nodeAt(map, path) ?? nodeAt(map, unless)) !== undefined) return map;
+function withDefault(map: MapNode, [path, value, ...unless]: Default): MapNode {
+  if ([path, ...unless].some((each) => nodeAt(map, each) !== undefined)) return map;
   const [key = "", ...rest] = path.split(".");
   if (rest.length === 0) return withEntry(map, key, textNode(value, map.at));
   const inner = nodeAt(map, key) ?? { kind: "map", at: map.at, entries: new Map() };

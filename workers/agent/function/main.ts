@@ -15,7 +15,7 @@ const NOT_THE_USERS = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\
 const ENDED_BY_SIGTERM = 143;
 
 /** Resolves with the exit code. */
-export async function runFunction([packed = "."]: readonly string[]): Promise<number> {
+export async function runFunction([packed = ".", ...command]: readonly string[]): Promise<number> {
   let folder = packed;
   const report: Report = (text, ...errors) => {
     const shown = errors.map((error) =>
@@ -23,6 +23,7 @@ export async function runFunction([packed = "."]: readonly string[]): Promise<nu
     );
     console.error(["davit", text, ...shown].join(": "));
   };
+  if (command.length > 0) report(`the command '${command.join(" ")}' has no effect on a function`);
   // the first process of a container ignores signals for which it has no handler
   const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
   try {

@@ -71,4 +71,4 @@ function textOf(path: string): string {
   }
 }
 
-addEventListener("message", (event) => void guard((event as MessageEvent).data as WatchOrder));
+addEventListener("message", (event) => void guard(event.data as WatchOrder));
