@@ -182,9 +182,10 @@ test("1,000 more tasks arrive without a request, and the list stays short and ca
     ),
   );
   backend.run(2_000);
-  await expectText(main, "1024 of 1024");
+  // the global service has six more, too
+  await expectText(main, "1030 of 1030");
   expect(await page.locator("tbody tr").count()).toBe(50);
   await page.getByLabel("Filter tasks").fill("s49.20");
-  await expectText(main, /1 of 1024.*many_s49.20/);
+  await expectText(main, /1 of 1030.*many_s49.20/);
   expect(asked).toEqual(["GET /v1/version", "GET /v1/watch"]);
 });
