@@ -25,6 +25,7 @@ export const ASKED_ROUTES = [
   "POST /v1/rollouts/{ref}/promote",
   "POST /v1/rollouts/{ref}/abort",
   "PATCH /v1/nodes/{ref}",
+  "POST /v1/nodes/{ref}/confirm-dead",
   "GET /v1/jobs/{ref}",
   "POST /v1/jobs/{ref}/run",
   "POST /v1/jobs/{ref}/suspend",

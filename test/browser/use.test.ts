@@ -1,7 +1,12 @@
 // What people do in the dashboard, and what it does when things go wrong.
 
+import { mkdtempSync, readdirSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect, test } from "vitest";
+import { asId } from "../../src/core/model/ids.ts";
 import { deploy } from "../api/serving.ts";
+import { runDashboard } from "../dashboard/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { change, expectText, go, terminalOf, visit } from "./chromium.ts";
 import { shops } from "./shop.ts";
@@ -105,6 +110,37 @@ test("a Compose file is refused with its line, uploaded as UTF-16, and deployed 
   await showPlan();
   await page.getByRole("button", { name: "Deploy blog" }).click();
   await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
+});
+
+test("a lost node is a problem, but not the services that run elsewhere by now", async () => {
+  const { page, main, client, backend } = await openShop();
+  const [{ node = "" } = {}] = await client("GET /v1/tasks", { service: "shop_db" });
+  backend.model.lose(asId(node));
+  backend.run(3_000);
+  await expectText(main, /n\d is lost.*shop_db does not run.*its data is on n\d/);
+  expect(await page.getByLabel("Problem of shop_web").count()).toBe(0);
+  await page.getByLabel(`Problem of ${node}`).getByRole("link").click();
+  await change(main, "Confirm dead");
+  await expectText(main, `${node} is confirmed dead`);
+});
+
+test("the file that the command gives to a browser logs it in, beside another dashboard", async () => {
+  const { client, browser } = await openShop();
+  const home = mkdtempSync(join(tmpdir(), "davit-home-"));
+  const [first, second] = [
+    await runDashboard({ client, env: { HOME: home, BROWSER: "/bin/true" } }, []),
+    await runDashboard({ client }),
+  ];
+  const tab = await browser.newPage();
+  for (const address of [
+    `file://${join(home, readdirSync(home).join())}`,
+    second.link(),
+    new URL(first.link()).origin,
+  ]) {
+    await tab.goto(address, { waitUntil: "commit" });
+    await expectText(tab.getByRole("main"), "shop_web");
+  }
+  await tab.close();
 });
 
 test("HTML in names, labels, reasons and logs is shown as text", async () => {

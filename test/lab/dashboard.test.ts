@@ -45,7 +45,7 @@ test("a user deploys, fixes a service, reads logs, uses a shell, updates and rol
   const main = page.getByRole("main");
   const expectVersionInShell = async (version: string): Promise<void> => {
     await go(page, "services/shop_web");
-    await page.getByLabel("Shell in shop_web.1").click();
+    await page.getByRole("row", { name: "healthy" }).getByLabel("Shell in shop_web.1").click();
     await expectText(terminalOf(page), "#");
     await page.keyboard.type("echo runs-$WEB_VERSION; exit 7\n");
     await expectText(terminalOf(page), `runs-${version}`);

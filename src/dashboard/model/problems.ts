@@ -45,6 +45,8 @@ export function problemsOf(cluster: Cluster, nowMs: number): readonly Problem[] 
 function ofService(cluster: Cluster, { name, healthy, desired, problem }: ServiceView): Problem | undefined {
   if (problem === undefined) return undefined;
   const task = cluster.tasks.get(problem.taskId ?? "");
+  // its tasks were replaced elsewhere, and the node has a problem of its own
+  if (task?.unseenSince !== undefined && healthy >= desired) return undefined;
   const advice = `${problem.hint.replace(/^./, (first) => first.toUpperCase())}.`;
   const found = {
     page: "services",
@@ -91,7 +93,7 @@ function adviceFor({ name, presence, needsUpgrade }: NodeView): string {
   if (presence === "ready") return `Remove the cause on the host. davit node check ${name} tests its network.`;
   if (presence === "confirmed dead")
     return `If it works again, activate it. Otherwise run davit node rm --force ${name}.`;
-  return `Check that the host runs and answers SSH. If it is gone for good, run davit node confirm-dead ${name}.`;
+  return "Check that the host runs and answers SSH. If it is gone for good, confirm on its page that it is dead.";
 }
 
 function ofJob({ name, lastRun }: JobView): Problem | undefined {

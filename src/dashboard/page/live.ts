@@ -3,8 +3,10 @@
 import { useEffect, useState } from "preact/hooks";
 import type { Answer, Input } from "../../contract/api.ts";
 import type { VersionView } from "../../contract/system.ts";
+import type { TaskView } from "../../contract/tasks.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import type { WatchState } from "../../contract/watch.ts";
+import { isFunction } from "../../core/model/function.ts";
 import { applied, type Cluster } from "../model/cluster.ts";
 import type { AskedRoute, Failure, FollowedRoute } from "../protocol.ts";
 import { ask, connect, follow, type StreamEvent } from "./socket.ts";
@@ -38,6 +40,10 @@ export function nowMs(): number {
 export function mayChange({ stack }: { readonly stack?: string }): boolean {
   const caller = versionStore.value?.caller;
   return caller?.role !== "viewer" && (caller?.stack === undefined || caller.stack === stack);
+}
+
+export function hasShell(task: TaskView): boolean {
+  return task.state === "running" && mayChange(task) && !isFunction(task);
 }
 
 export function isAdmin(): boolean {

@@ -3,8 +3,8 @@
 import Anser from "anser";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { LogLine, LogNote } from "../../contract/tasks.ts";
-import { clusterStore, useStream } from "./live.ts";
+import type { LogLine, LogNote, TaskView } from "../../contract/tasks.ts";
+import { clusterStore, hasShell, useStream } from "./live.ts";
 import { count, Failed, href, useFilter } from "./parts.tsx";
 import type { StreamEvent } from "./socket.ts";
 
@@ -66,13 +66,13 @@ export function Logs({ of, id, run }: LogsProps): VNode {
 }
 
 function added(before: readonly Line[], events: readonly StreamEvent[], skipped: number): readonly Line[] {
-  const ids = new Map(
-    [...(clusterStore.value?.tasks.values() ?? [])].map(({ id, name, node }) => [`${name} ${node}`, id]),
+  const tasks = new Map(
+    [...(clusterStore.value?.tasks.values() ?? [])].map((task) => [`${task.name} ${task.node}`, task]),
   );
   const dataOf = (kind: string): readonly unknown[] =>
     events.filter(({ event }) => event === kind).map(({ data }) => data);
   const fresh = (dataOf("log") as readonly LogLine[]).map((line) => ({ line, atMs: Date.parse(line.at) || 0 }));
-  const lines = newest([...before, ...newest(fresh).map(({ line, atMs }) => lineOf(line, atMs, ids))]);
+  const lines = newest([...before, ...newest(fresh).map(({ line, atMs }) => lineOf(line, atMs, tasks))]);
   const notes = (dataOf("note") as readonly LogNote[]).map(({ message }) => message);
   if (skipped > 0) notes.push(`${skipped} lines came too fast and are left out`);
   const atMs = lines.at(-1)?.atMs ?? 0;
@@ -94,21 +94,24 @@ function newest<Timed extends { readonly atMs: number }>(lines: readonly Timed[]
   return lines.toSorted((a, b) => a.atMs - b.atMs).slice(-KEPT_LINES);
 }
 
-function lineOf({ task, node, at, text }: LogLine, atMs: number, ids: ReadonlyMap<string, string>): Line {
+function lineOf({ task, node, at, text }: LogLine, atMs: number, tasks: ReadonlyMap<string, TaskView>): Line {
   const cut = text.length > MAX_LINE_CHARS ? `${text.slice(0, MAX_LINE_CHARS)}… (${text.length} characters)` : text;
   const parts = Anser.ansiToJson(cut, { use_classes: true, remove_empty: true });
   const source = `${task} ${node}`;
-  const id = ids.get(source);
+  const from = tasks.get(source);
   const view = (
     <div key={++lastKey}>
       <time title={at}>{CLOCK.format(atMs)}</time>{" "}
-      {id === undefined ? (
+      {from === undefined ? (
         <span class="blue">{source}</span>
       ) : (
-        <a href={href("tasks", id, "logs")} tabIndex={-1}>
+        <a href={href("tasks", from.id, "logs")} tabIndex={-1}>
           {source}
         </a>
       )}{" "}
+      {from && hasShell(from) && (
+        <a class="prompt" href={href("tasks", from.id, "shell")} title={`Shell in ${task}`} tabIndex={-1} />
+      )}
       {parts.map(({ content, fg }) =>
         fg ? <span class={fg.replace(/^ansi-(bright-)?/, "")}>{content}</span> : content,
       )}

@@ -111,6 +111,16 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
   );
 }
 
+function confirmDead({ id: ref, name }: NodeView): Change {
+  return {
+    verb: "Confirm dead",
+    subject: name,
+    effect:
+      "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise they run twice.",
+    run: () => ask("POST /v1/nodes/{ref}/confirm-dead", { ref }),
+  };
+}
+
 /** `withStops`: also those that keep tasks away. */
 export function NodeButtons({
   node,
@@ -138,6 +148,9 @@ export function NodeButtons({
   return (
     <span class="row">
       <ChangeButton change={labels} />
+      {withStops && (node.presence === "lost" || node.presence === "silent") && (
+        <ChangeButton change={confirmDead(node)} />
+      )}
       {isActive
         ? withStops && to("pause", "Pause", "The node keeps its tasks and gets no new ones.")
         : to("active", "Activate", "The node can get tasks again.")}

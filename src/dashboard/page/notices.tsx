@@ -60,12 +60,19 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       <p>
         <b>What to do:</b> {advice}
       </p>
+      {page === "jobs" && (
+        <div class="row">
+          <a class="button" href={href("jobs", name)}>
+            Logs
+          </a>
+        </div>
+      )}
       {service && (
         <div class="row">
+          <TaskLinks task={task} />
           {remedies.map((remedy) => (
             <RemedyButton remedy={remedy} service={service} />
           ))}
-          <TaskLinks task={task} />
         </div>
       )}
     </article>

@@ -9,9 +9,11 @@ import { serviceStatus } from "../model/status.ts";
 import { nowMs, usageStore } from "./live.ts";
 import { NodeCards } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
-import { Badge, Bar, count, Heading, href, type PageProps, percent, useFilter, useFirst } from "./parts.tsx";
+import { Badge, Bar, count, Heading, href, type PageProps, percent, useFilter, useFirst, When } from "./parts.tsx";
 
 const FIRST_CARDS = 120;
+/** So long a card mentions its last update. */
+const RECENT_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {
   const problems = problemsOf(cluster, nowMs());
@@ -62,11 +64,9 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
   const { id, name, image, healthy, desired } = service;
   const status = serviceStatus(cluster, service);
   const used = usageStore.value?.services.find((each) => each.id === id);
-  const nodes = [
-    ...new Set(
-      cluster.tasksOf.get(id)?.flatMap(({ node, desired: wanted }) => (wanted === "running" ? (node ?? []) : [])),
-    ),
-  ].sort();
+  const running = cluster.tasksOf.get(id)?.filter((task) => task.state === "running" && task.unseenSince === undefined);
+  const nodes = [...new Set(running?.flatMap(({ node }) => node ?? []))].sort();
+  const { strategy, completedAt } = cluster.rollouts.get(id) ?? {};
   return (
     <a class={`card ${status[0]}`} href={href("services", name)}>
       <span class="row apart">
@@ -86,6 +86,12 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
         {used?.memoryBytes !== undefined && bytes(used.memoryBytes)}
         {used?.requestsPerSecond !== undefined && ` · ${Number(used.requestsPerSecond.toPrecision(2))} requests/s`}
       </span>
+      {status[1] === "waiting" && <span>{service.waiting[0]}</span>}
+      {completedAt !== undefined && nowMs() - Date.parse(completedAt) < RECENT_MS && (
+        <span>
+          {strategy === "rollback" ? "Rolled back" : "Updated"} <When at={completedAt} />
+        </span>
+      )}
     </a>
   );
 }

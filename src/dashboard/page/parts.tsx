@@ -71,7 +71,8 @@ export function Tabs({
 export function When({ at }: { readonly at: string | undefined }): VNode | null {
   if (at === undefined) return null;
   const agoMs = nowMs() - Date.parse(at);
-  const text = Math.abs(agoMs) < 10_000 ? "now" : agoMs > 0 ? `${duration(agoMs)} ago` : `in ${duration(-agoMs)}`;
+  const text =
+    agoMs > -1_000 && agoMs < 10_000 ? "just now" : agoMs > 0 ? `${duration(agoMs)} ago` : `in ${duration(-agoMs)}`;
   return (
     <time dateTime={at} title={at}>
       {text}

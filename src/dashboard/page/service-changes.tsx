@@ -2,9 +2,10 @@
 
 import type { VNode } from "preact";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
+import { isFunction } from "../../core/model/function.ts";
 import { differences } from "../model/differences.ts";
 import type { Change } from "./dialog.tsx";
-import { useAnswer } from "./live.ts";
+import { clusterStore, useAnswer } from "./live.ts";
 import { changedPairs, Pairs } from "./pairs.tsx";
 import { Waiting } from "./parts.tsx";
 import { ask } from "./socket.ts";
@@ -12,7 +13,9 @@ import { ask } from "./socket.ts";
 const UNTIL_DEPLOY = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION = `davit makes a new version and replaces the tasks. ${UNTIL_DEPLOY}`;
 
-export function changeImage({ id: ref, name, image }: ServiceView): Change {
+/** A function has no image and no command of its own. */
+export function changeImage({ id: ref, name, image }: ServiceView): Change | undefined {
+  if (isFunction({ image })) return undefined;
   return {
     verb: "Change image",
     confirm: "Update",
@@ -43,7 +46,8 @@ export function changeEnvironment({ id: ref, name }: ServiceView): Change {
   };
 }
 
-export function changeCommand({ id: ref, name }: ServiceView): Change {
+export function changeCommand({ id: ref, name, image }: ServiceView): Change | undefined {
+  if (isFunction({ image })) return undefined;
   const show = ({ spec }: ServiceDetailView): VNode => (
     <label>
       Command, as a list in JSON
@@ -112,10 +116,11 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
   };
 }
 
-/** Undefined after a rollback: the previous version is then the one that was given up. */
+/** Undefined during an update, which has its own way back, and after a rollback: the previous version is then the one that was given up. */
 export function undoUpdate(service: ServiceView): Change | undefined {
   const { version, previousVersion = version } = service;
-  return previousVersion < version ? rollBack(service, previousVersion) : undefined;
+  const isUpdated = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
+  return previousVersion < version && !isUpdated ? rollBack(service, previousVersion) : undefined;
 }
 
 export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change {

@@ -65,7 +65,7 @@ function Head({ cluster, service }: ServiceProps): VNode {
     changeEnvironment(service),
     mode.kind === "replicated" && scale(service, mode.replicas),
     !isJob && restart(service),
-    rollout?.isUnderWay !== true && undoUpdate(service),
+    undoUpdate(service),
     routes.length > 0 && maintenance(service, !isInMaintenance),
   ];
   return (
@@ -199,6 +199,7 @@ function Placement({ cluster, service }: ServiceProps): VNode {
 }
 
 function Settings({ service }: ServiceProps): VNode {
+  const command = mayChange(service) && changeCommand(service);
   const show = ({ spec }: ServiceDetailView): VNode => (
     <Table
       of="settings"
@@ -209,9 +210,9 @@ function Settings({ service }: ServiceProps): VNode {
   );
   return (
     <>
-      {mayChange(service) && (
+      {command && (
         <p class="tools">
-          <ChangeButton change={changeCommand(service)} />
+          <ChangeButton change={command} />
         </p>
       )}
       <WithDetail id={service.id} index={service.index} show={show} />

@@ -6,18 +6,19 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { byName } from "../model/cluster.ts";
 import { taskStatus } from "../model/status.ts";
 import { Logs, Shell } from "./lazy-parts.ts";
-import { mayChange, usageStore, useAnswer } from "./live.ts";
+import { hasShell, usageStore, useAnswer } from "./live.ts";
 import { Badge, Facts, Heading, href, Link, type PageProps, percent, Tabs, Waiting, When } from "./parts.tsx";
 import { Table } from "./table.tsx";
 
 export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {
-  if (task === undefined || task.state === "pending" || task.state === "rejected") return null;
+  if (task === undefined || task.state === "pending" || task.state === "rejected" || task.unseenSince !== undefined)
+    return null;
   return (
     <span class="row tight">
       <a class="button" href={href("tasks", task.id, "logs")} aria-label={`Logs of ${task.name}`}>
         Logs
       </a>
-      {task.state === "running" && mayChange(task) && (
+      {hasShell(task) && (
         <a class="button" href={href("tasks", task.id, "shell")} aria-label={`Shell in ${task.name}`}>
           Shell
         </a>
@@ -100,7 +101,11 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
           "Health check": task.probeAnswer,
         }}
       />
-      <Tabs path={["tasks", id]} tabs={mayChange(task) ? ["Logs", "Shell"] : ["Logs"]} tab={tab || "logs"} />
+      <Tabs
+        path={["tasks", id]}
+        tabs={hasShell(task) || tab === "shell" ? ["Logs", "Shell"] : ["Logs"]}
+        tab={tab || "logs"}
+      />
       {tab === "shell" ? <Shell task={id} /> : <Logs of="tasks" id={id} />}
     </>
   );
