@@ -1,6 +1,6 @@
 // Makes a clone ready to work: packages of npm by the lockfile, Bun's binary and, for the lab, packages of this machine and the
 // root file systems of its hosts. Plain Node without packages, because it runs before there are any. A second run changes nothing.
-// Usage: node scripts/setup.mjs [lab]
+// Usage: node scripts/setup.mjs [lab [browser]]
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -17,8 +17,9 @@ const OLDEST_NODE = [20, 19];
 const COMMANDS = [
   ["strace", "strace"],
   ["flock", "util-linux"],
-  ["chromium", "chromium"],
 ];
+/** For tests and benchmarks of the dashboard, unless CHROMIUM names another. The demo needs none. */
+const BROWSER = process.argv[3] === "browser" && !process.env.CHROMIUM ? [["chromium", "chromium"]] : [];
 
 function fail(message) {
   process.stderr.write(`setup: ${message}\n`);
@@ -92,7 +93,9 @@ function setUpPackages() {
 function setUpLab() {
   if (process.platform !== "linux") fail("the lab needs Linux");
   if (process.getuid() !== 0) fail("the lab makes network name spaces and mounts: run as root");
-  const missing = COMMANDS.filter(([command]) => spawnSync("sh", ["-c", `command -v ${command}`]).status !== 0);
+  const missing = [...COMMANDS, ...BROWSER].filter(
+    ([command]) => spawnSync("sh", ["-c", `command -v ${command}`]).status !== 0,
+  );
   if (missing.length > 0) {
     const packages = missing.map(([, name]) => name);
     say(`installing ${packages.join(", ")}`);
