@@ -1,6 +1,7 @@
 // davit dashboard: serves the dashboard on this machine until Ctrl-C.
 
 import { buildCommand } from "@stricli/core";
+import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, note, say } from "./context.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
@@ -55,5 +56,5 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
 
 function parsePort(text: string): number {
   if (/^[1-9]\d*$/.test(text) && Number(text) <= 65_535) return Number(text);
-  throw new Error(`'${text}' is not a port: write a number from 1 to 65535`);
+  throw new DavitError("invalid_input", `'${text}' is not a port: write a number from 1 to 65535`);
 }

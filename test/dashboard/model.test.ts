@@ -26,6 +26,20 @@ test("the reason of a failure stays during the next attempt, until the task is h
   expect([...applied(trying, event({ ...again, healthy: true })).tasks.values()]).toMatchObject([{ reason: "" }]);
 });
 
+test("a job whose run finds no node is a problem", async () => {
+  const { client, backend } = await serve();
+  const { template } = serviceOf("shop", "seed");
+  backend.model.deploy("seed", { kind: "replicated-job", completions: 1, concurrency: 1 }, template);
+  backend.run(1_000);
+  const [jobs, tasks] = [await client("GET /v1/jobs"), await client("GET /v1/tasks")];
+  const cluster = applied(undefined, {
+    revision: 1,
+    jobs: { set: jobs, removed: [] },
+    tasks: { set: tasks, removed: [] },
+  });
+  expect(problemsOf(cluster, 0)).toMatchObject([{ name: "seed", why: [expect.stringContaining("node")] }]);
+});
+
 test("failed backups and certificates that expire are problems, the worst first", () => {
   const day = (number: number): string => new Date(number * 86_400_000).toISOString();
   const own = { source: "own", state: "valid", hosts: [], index: 1 } as const;

@@ -34,7 +34,7 @@ export function problemsOf(cluster: Cluster, nowMs: number): readonly Problem[] 
   return [
     ...byName(cluster.nodes.values()).map(ofNode),
     ...byName(cluster.services.values()).map((service) => ofService(cluster, service)),
-    ...byName(cluster.jobs.values()).map(ofJob),
+    ...byName(cluster.jobs.values()).map((job) => ofJob(cluster, job)),
     ...byName(cluster.volumes.values()).map(ofVolume),
     ...byName(cluster.certificates.values()).map((certificate) => ofCertificate(certificate, nowMs)),
   ]
@@ -96,7 +96,25 @@ function adviceFor({ name, presence, needsUpgrade }: NodeView): string {
   return "Check that the host runs and answers SSH. If it is gone for good, confirm on its page that it is dead.";
 }
 
-function ofJob({ name, lastRun }: JobView): Problem | undefined {
+function ofJob({ tasksOf }: Cluster, { id, name, lastRun, active }: JobView): Problem | undefined {
+  // such a run may wait for ever, and never fail
+  const stuck = tasksOf
+    .get(id)
+    ?.find(
+      ({ desired, state, reason }) =>
+        desired === "running" && (state === "pending" || state === "rejected") && reason !== "",
+    );
+  if (stuck !== undefined && active.length > 0) {
+    const found = { task: stuck, why: [stuck.reason], remedies: remediesFor(stuck) };
+    return {
+      ...found,
+      tone: "warn",
+      page: "jobs",
+      name,
+      what: "cannot start a task",
+      advice: "Correct the job, or give a node what it needs.",
+    };
+  }
   if (lastRun?.state !== "failed") return undefined;
   const advice = "Read the logs of the run, remove the cause, and run the job again.";
   return { tone: "warn", page: "jobs", name, what: `failed in run ${lastRun.number}`, why: [lastRun.message], advice };

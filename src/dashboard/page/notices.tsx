@@ -60,7 +60,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       <p>
         <b>What to do:</b> {advice}
       </p>
-      {page === "jobs" && (
+      {page === "jobs" && task === undefined && (
         <div class="row">
           <a class="button" href={href("jobs", name)}>
             Logs
