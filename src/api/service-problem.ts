@@ -56,9 +56,7 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   const { state } = world;
   const rollout = state.rollout.get(service.id);
   const hasHalted = rollout?.fromVersion !== undefined && isHalted(rollout);
-  const unwell = live.filter((task) =>
-    isHealthy(world, task) ? hasWarning(state.taskStatus.get(task.id)) : !isFinished(state, task),
-  );
+  const unwell = live.filter((task) => isUnwell(world, task, live));
   for (const { applies, hint } of RULES) {
     const task = unwell.find((one) => applies(one, state.taskStatus.get(one.id), world));
     if (task === undefined) continue;
@@ -73,6 +71,15 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   if (held?.waiting !== undefined && waitsInVain(world, service))
     return { reason: held.waiting, hint: "repair the service or job that it depends on" };
   return hasHalted ? { reason: rollout.message, hint: "resume the update, or roll back" } : undefined;
+}
+
+/** A task on a lost node matters only until its slot has another one. Then the replacement tells how the service is. */
+function isUnwell(world: World, task: Task, live: readonly Task[]): boolean {
+  if (isOnLostNode(world, task))
+    return !live.some(
+      (other) => other.slot === task.slot && other.waitsFor === undefined && !isOnLostNode(world, other),
+    );
+  return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isFinished(world.state, task);
 }
 
 /** It counts as healthy, but its agent says that it does not listen. */

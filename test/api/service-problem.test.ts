@@ -63,6 +63,19 @@ test("a service whose data is on a lost node says to bring the node back", () =>
   expect(problemIn(model)?.hint).toContain("bring the node back");
 });
 
+test.each([
+  ["runs", undefined],
+  ["fails", "web.1: exit code 1"],
+])("when the replacement of a lost task %s, that alone decides about the problem", (_, reason) => {
+  const model = deployed();
+  model.run(12_000);
+  for (const name of ["n2", "n3"]) model.node(name);
+  if (reason !== undefined) model.broken.add("web:v1");
+  model.lose(asId("n1"));
+  model.run(12_000);
+  expect(problemIn(model)?.reason).toBe(reason);
+});
+
 test("a failed update suggests a rollback, which ends the problem", () => {
   const model = deployed();
   model.run(12_000);
