@@ -1,6 +1,7 @@
 // `npm run bench`: davit's numbers on three lab hosts, each beside what it is compared with in the same run. Prints a table, writes it as
 // JSON, and ends with 1 if a target is missed.
-// Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins] [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm]]
+// Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins] [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm]
+// [volumes] [restore]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -18,9 +19,11 @@ import { measureJoins } from "./joins.ts";
 import { measureNames } from "./names.ts";
 import { measurePackets } from "./packets.ts";
 import { measureIdle } from "./processes.ts";
+import { measureRestore } from "./restore.ts";
 import { measureRoutes } from "./routes.ts";
 import { measureHealing, measureReplicas } from "./services.ts";
 import { measureAgainstSwarm } from "./swarm.ts";
+import { measureVolumes } from "./volumes.ts";
 import { measureWaking } from "./waking.ts";
 import { renderTable, type Row } from "./statistics.ts";
 
@@ -45,6 +48,8 @@ const PARTS: Readonly<Record<string, Part>> = {
   waking: inCluster(measureWaking),
   functions: inCluster(measureFunctions),
   swarm: inCluster(measureAgainstSwarm),
+  volumes: inCluster(measureVolumes, 2),
+  restore: inCluster(measureRestore, 10),
 };
 
 /** Each part has a cluster of its own: what one leaves behind is not the next one's load. */
