@@ -40,6 +40,7 @@ export class ResolverPart implements NetworkPart {
   #gateways: ReadonlySet<string> = new Set();
   #listening: { readonly address: string; readonly port: number; readonly server: NameServer } | undefined;
   #retry: Timer | undefined;
+  #hasTasks = false;
   #turn = 0;
 
   constructor(ports: ResolverPorts) {
@@ -52,6 +53,7 @@ export class ResolverPart implements NetworkPart {
     this.#gateways = new Set(view.mesh.nodes.map(({ subnet }) => gatewayOf(subnet)));
     const zone = new Zone(view, (items) => this.#rotated(items));
     this.#knowledge = { zone, responder: new Responder(zone), serversOf: (address) => servers.get(address) };
+    this.#hasTasks = view.tasks.length > 0;
     await this.#writeFiles(view.tasks, view.mesh, view.node.nodeId);
     await this.#listenAt(gatewayOf(view.node.subnet));
   }
@@ -97,8 +99,9 @@ export class ResolverPart implements NetworkPart {
     this.#ports.log.info("DNS queries are answered", { address, port });
   }
 
-  /** Without the address there is no container here that could ask. */
+  /** Without the address there is no container here that could ask. It comes with the first task: an empty node does not look for it. */
   #listenLater(address: string): void {
+    if (!this.#hasTasks) return;
     this.#retry = this.#ports.clock.after(ADDRESS_RETRY_MS, () => {
       this.#listenAt(address).catch((error: unknown) =>
         this.#ports.log.error("DNS queries are not answered", { address, reason: reasonOf(error) }),
