@@ -24,13 +24,17 @@ const sh = host.sh.bind(host);
 beforeEach(() => host.reset());
 afterAll(() => host.remove());
 
-async function pass(isLast: boolean): Promise<void> {
+const SCRIPTS_OF_PASS = 6;
+/** Commands before this one are the same in all scripts, and only set options. */
+const FIRST_OWN = 5;
+
+async function pass(isLast: boolean, step = run): Promise<void> {
   const one = { volume: "data", work: join(root, "work"), isLast };
-  const gone = await run(compareArgv(one), await run(listArgv("incoming", "c")));
-  await run(removeArgv("incoming", "c"), gone);
-  await run(unpackArgv("incoming"), await run(sendArgv(one)));
-  if (isLast) await run(verifyArgv(one), await run(listArgv("incoming", "c")));
-  else await run(arrivedArgv(one.work));
+  const gone = await step(compareArgv(one), await step(listArgv("incoming", "c")));
+  await step(removeArgv("incoming", "c"), gone);
+  await step(unpackArgv("incoming"), await step(sendArgv(one)));
+  if (isLast) await step(verifyArgv(one), await step(listArgv("incoming", "c")));
+  else await step(arrivedArgv(one.work));
 }
 
 test("passes copy what is new, changed, renamed, of another type, linked or gone, whatever its name", async () => {
@@ -49,6 +53,25 @@ lines' "b/it's"; rm -r turns becomes; mkdir turns; echo x > turns/file; echo y >
   expect(sh("stat -c %a volumes/incoming/_data; stat -c %h volumes/incoming/_data/a/one")).toBe("700\n3");
   expect(readFileSync(join(root, "volumes/incoming/_data/a/three"), "utf8")).toBe("4\n");
 });
+
+test("a pass that is killed before any command of any of its scripts changes no data, and the next one is complete", async () => {
+  sh("mkdir -p volumes/data/_data");
+  let kills = 0;
+  for (let script = 1, at = FIRST_OWN; script <= SCRIPTS_OF_PASS; at++) {
+    sh(`cd volumes/data/_data; rm -f new-*; echo ${kills} | tee -a grows > new-${kills}`);
+    const wanted = sh(`cd volumes/data/_data; ${LIST}`);
+    let calls = 0;
+    try {
+      await pass(false, (argv, input) => run(++calls === script ? killedAt(argv, at) : argv, input));
+      [script, at] = [script + 1, FIRST_OWN - 1];
+    } catch {
+      kills++;
+    }
+    await pass(true);
+    for (const name of ["data", "incoming"]) expect(sh(`cd volumes/${name}/_data; ${LIST}`)).toBe(wanted);
+  }
+  expect(kills).toBeGreaterThan(20);
+}, 120_000);
 
 test("a copy that differs from its volume is found", async () => {
   sh("mkdir -p volumes/data/_data; cd volumes/data/_data; echo 1 > one; echo 2 > two");

@@ -138,6 +138,17 @@ test("a node with the agent of the first release is taken over as well, with the
   expect(await containers()).toEqual(before);
 });
 
+test("a new installation becomes the lost service from the copy on a node", async () => {
+  const before = await containers();
+  const node = `root@${lab.ip("n2")}`;
+  expect(await onFirst("davit backup - | tar -tz")).toContain("secret.key");
+  await onFirst("systemctl reset-failed davit; systemctl stop davit && rm -r /var/lib/davit-coordinator");
+  await onFirst(`/root/davit install && ssh -o StrictHostKeyChecking=accept-new ${node} true`);
+  await onFirst(`DAVIT_RECOVERY_KEY=${recoveryKey} davit restore --from ${node} --yes`);
+  await untilReady(async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[]);
+  expect(await containers()).toEqual(before);
+});
+
 test("a lost coordinator is rebuilt from the copy on a node, and the old one controls nothing any more", async () => {
   const home = mkdtempSync(join(lab.directory, "home-"));
   const coordinator = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")), [

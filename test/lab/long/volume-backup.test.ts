@@ -2,6 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
+import { quoteArgv } from "../../../src/ssh/quote.ts";
+import { backupArgv, restoreArgv, resultFile } from "../../../src/ssh/restic-scripts.ts";
+import { killedAt } from "../../ssh/script-host.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
@@ -9,6 +12,7 @@ import { LabStack } from "../stack.ts";
 const lab = testLab();
 const DATA = "/var/lib/docker/volumes/safe_data/_data";
 const PASSWORD = "planted-password";
+const KILLED = 137;
 let cluster: Cluster;
 let stack: LabStack;
 /** The node with the volume, and the one with its backups. */
@@ -79,6 +83,53 @@ test("a coordinator that is killed during a backup leaves no program paused, and
   expect(await lab.on(other, "ls /srv/backups/safe_data/locks")).toBe("");
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
+
+test("a volume without backups in its Compose file is backed up by command, and restic reads that without davit", async () => {
+  const { coordinator } = cluster;
+  const shop = new LabStack(cluster, "shop");
+  await shop.mustDeploy({ db: { image: shop.image("v1"), volumes: ["data:/data"], stop_grace_period: "0s" } }, [
+    "data",
+  ]);
+  const inside = (script: string): Promise<string> =>
+    coordinator.must(["service", "exec", "shop_db", "--", "sh", "-c", script]);
+  await coordinator.must(["secret", "create", "volume_backup_password", "-"], { stdin: PASSWORD });
+  await inside("echo first > /data/file");
+  await coordinator.must(["volume", "backup", "shop_data", "--to", `${home}:/srv/backups`]);
+  await inside("echo second > /data/file");
+  await coordinator.must(["volume", "backup", "shop_data"]);
+  const [first] = await coordinator.json<readonly { readonly id: string }[]>(["volume", "snapshots", "shop_data"]);
+  await coordinator.must(["volume", "restore", "shop_data", "--snapshot", first?.id ?? "", "--yes"]);
+  expect(await inside("cat /data/file")).toBe("first");
+  await coordinator.must(["volume", "restore", "shop_data", "--yes"]);
+  expect(await inside("cat /data/file")).toBe("second");
+  await lab.on(home, `RESTIC_PASSWORD=${PASSWORD} restic -r /srv/backups/shop_data restore latest --target /tmp/data`);
+  expect(await lab.on(home, "cat /tmp/data/_data/file")).toBe("second");
+  await shop.remove();
+}, 400_000);
+
+test("a backup and a restore that are killed before each of their commands in turn finish in the end, and leave no program paused", async () => {
+  const result = resultFile("killed", 1);
+  const place = { volumeId: "killed", repository: "/srv/killed", connect: "", lockName: "here", label: "data", result };
+  const hooks = { before: ["sh", "-c", ": > /data/paused"], after: ["rm", "-f", "/data/paused"] };
+  const sum = await lab.on(home, `sha256sum < ${DATA}/large`);
+  for (const argv of [
+    backupArgv(place, { volume: "safe_data", newFormat: 1, keep: ["--keep-last=1"], ...hooks }),
+    restoreArgv(place, { into: "restored", clusterId: "none", snapshot: "latest", bytes: 0 }),
+  ]) {
+    let kills = 0;
+    for (; ; kills++) {
+      const script = `echo RESTIC_PASSWORD=${btoa(PASSWORD)} | ${quoteArgv(killedAt(argv, kills + 1))}`;
+      const { exitCode, stderr } = await lab.shell(home, script);
+      if (exitCode === 0) break;
+      expect(exitCode, stderr).toBe(KILLED);
+      await waitUntil("it goes on", 60_000, async () => !(await lab.on(home, `ls ${DATA}`)).includes("paused"));
+    }
+    expect(kills).toBeGreaterThan(20);
+  }
+  for (const folder of [DATA, "/var/lib/docker/volumes/restored/_data"])
+    expect(await lab.on(home, `sha256sum < ${folder}/large`)).toBe(sum);
+  await lab.on(home, `RESTIC_PASSWORD=${PASSWORD} restic -r /srv/killed check`);
+}, 900_000);
 
 test("data that was lost with its node comes back on another one, whole", async () => {
   const { coordinator } = cluster;

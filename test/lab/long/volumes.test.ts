@@ -46,6 +46,21 @@ test("volumes are listed with their size; an old copy is deleted by a prune, and
   for (const host of cluster.nodes) expect(await lab.on(host, "docker volume ls -q")).not.toContain("sized_data");
 });
 
+test("a volume that is only forgotten keeps its data, and a prune of all deletes those that no service uses", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "left");
+  const db = { image: stack.image("v1"), volumes: ["kept:/kept", "gone:/gone"], stop_grace_period: "0s" };
+  await stack.mustDeploy({ db }, ["kept", "gone"]);
+  const home = (await stack.tasks("db"))[0]?.node ?? "";
+  await coordinator.must(["stack", "rm", "left"]);
+  await waitUntil("it is forgotten", 30_000, async () => {
+    return (await coordinator.cli(["volume", "rm", "--keep-data", "left_kept"])).exitCode === 0;
+  });
+  await coordinator.must(["volume", "prune", "--all", "--yes"]);
+  expect(await lab.on(home, "docker volume ls -q --filter name=left_")).toBe("left_kept");
+  await lab.on(home, "docker volume rm left_kept");
+});
+
 /** A shell script of this machine, in which `$davit` is the command line. */
 function shell(script: string, options: CommandOptions = {}): Promise<CommandResult> {
   const env = { ...cluster.coordinator.environment, davit: BINARY };
