@@ -12,7 +12,7 @@ export function incomingName(id: VolumeId): string {
 const COMMON = `set -euo pipefail
 export LC_ALL=C
 place() { docker volume inspect --format '{{.Mountpoint}}' "$1"; }
-open() { docker volume create --label "davit.cluster=$2" "$1" >/dev/null && place "$1"; }
+open() { place "$1" 2>/dev/null | grep . || { docker volume create --label "davit.cluster=$2" "$1" >/dev/null && place "$1"; }; }
 extras="--numeric-owner --acls --xattrs --xattrs-include=user.* --xattrs-include=security.capability --xattrs-include=security.NTACL"
 set -f`;
 
@@ -196,8 +196,7 @@ export function placeArgv({
 shift 4
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
-place "$volume" >/dev/null 2>&1 || docker volume create "$@" "$volume" >/dev/null
-target=$(place "$volume")
+target=$(place "$volume" 2>/dev/null) || { docker volume create "$@" "$volume" >/dev/null; target=$(place "$volume"); }
 mark=\${target%/*}/davit-transfer
 aside=\${target%/*}/davit-old
 if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then

@@ -17,7 +17,8 @@ import {
 } from "../../ssh/copy-scripts.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import { discardArgv, placeArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volume-scripts.ts";
-import { drain, type VolumeHostsInput } from "./volume-hosts.ts";
+import { drain } from "./host-stream.ts";
+import type { VolumeHostsInput } from "./volume-hosts.ts";
 
 /** Longer no service stands still for its copy. */
 const MAX_PAUSE_S = 10;
@@ -41,7 +42,7 @@ export type CopyHosts = {
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
 };
 
-export function createCopyHosts({ clusterId, stream }: Pick<VolumeHostsInput, "clusterId" | "stream">): CopyHosts {
+export function createCopyHosts({ clusterId, stream, pipe }: Omit<VolumeHostsInput, "shell">): CopyHosts {
   const listed = (to: Node, volume: Volume): AsyncIterable<Uint8Array> => stream(to, listCopyArgv(placesOf(volume)));
   return {
     follow: async (from, to, volume, isPaused) => {
@@ -52,8 +53,8 @@ export function createCopyHosts({ clusterId, stream }: Pick<VolumeHostsInput, "c
       if (Number(changed) === 0) return false;
       await drain(stream(to, growArgv(places, clusterId)));
       await drain(stream(to, removeArgv(places.growing, clusterId), stream(from, goneArgv(work))));
-      const sent = stream(from, sendArgv({ volume: volume.name, work, isLast: isPaused }));
-      await drain(stream(to, unpackArgv(places.growing), sent));
+      const send = sendArgv({ volume: volume.name, work, isLast: isPaused });
+      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(places.growing) });
       await drain(stream(to, keepSinceArgv(places.growing), stream(from, sinceArgv(work, from.id))));
       return true;
     },

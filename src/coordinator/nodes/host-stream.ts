@@ -11,12 +11,17 @@ const FRAME_BYTES = 256 * 1024;
 
 type Input = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/** Gives the program's output as it comes, and ends when the program does. */
-export type HostStream = (node: Node, argv: readonly string[], input?: Input) => AsyncGenerator<Uint8Array, void>;
+/** Gives the program's output as it comes, and ends when the program does. `signal` ends the program. */
+export type HostStream = (
+  node: Node,
+  argv: readonly string[],
+  input?: Input,
+  signal?: AbortSignal,
+) => AsyncGenerator<Uint8Array, void>;
 
 /** Throws `not_supported` where the agent is too old, the error of `input` if that fails, and what the program said unless it ended with 0. */
 export function createHostStream(calls: AgentCallsInput): HostStream {
-  return async function* (node, argv, input = []) {
+  return async function* (node, argv, input = [], signal) {
     const what = `run ${argv[0] ?? ""} on ${node.name}`;
     const socket = await open(calls, node, argv, what);
     let failure: unknown;
@@ -25,7 +30,9 @@ export function createHostStream(calls: AgentCallsInput): HostStream {
       failure = error;
       socket.destroy();
     });
+    signal?.addEventListener("abort", () => socket.destroy(), { once: true });
     try {
+      signal?.throwIfAborted();
       for await (const { type, payload } of framesFrom(socket)) {
         if (type === EXEC_FRAME.stdout) yield payload;
         else if (type === EXEC_FRAME.exit) return checkEnd(what, payload);
@@ -37,6 +44,11 @@ export function createHostStream(calls: AgentCallsInput): HostStream {
       socket.destroy();
     }
   };
+}
+
+/** Waits for the end of a program that says nothing of interest. */
+export async function drain(output: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const _ of output);
 }
 
 async function open(calls: AgentCallsInput, node: Node, argv: readonly string[], what: string): Promise<Duplex> {
@@ -64,7 +76,7 @@ async function send(socket: Duplex, input: Input): Promise<void> {
 }
 
 /** Resolves when more may be written, or nothing can be any more. */
-function drained(socket: Duplex): Promise<void> {
+export function drained(socket: Duplex): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
       socket.off("drain", done);

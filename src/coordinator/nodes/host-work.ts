@@ -11,6 +11,7 @@ import type { Log } from "../../ports/log.ts";
 import type { Random } from "../../ports/random.ts";
 import { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import { deleteVolume } from "../../ssh/host-volumes.ts";
+import { createKeyPair } from "../../ssh/key-pair.ts";
 import { NodeLinks } from "../../ssh/node-links.ts";
 import { type BackendInput, commandContexts } from "../backend.ts";
 import type { CommitQueue } from "../commit-queue.ts";
@@ -26,11 +27,12 @@ import { createRemovedHosts } from "./clean-host.ts";
 import { createCopyHosts } from "./copy-hosts.ts";
 import { createHostStream } from "./host-stream.ts";
 import { Joins } from "./join.ts";
+import { createNodePipe } from "./node-pipes.ts";
 import { createResticHosts, type ResticHosts } from "./restic-hosts.ts";
 import { VolumeBackups } from "./volume-backups.ts";
 import { VolumeCopies } from "./volume-copies.ts";
 import { VolumeDeletions } from "./volume-deletions.ts";
-import { createVolumeHosts } from "./volume-hosts.ts";
+import { createVolumeHosts, type VolumeHostsInput } from "./volume-hosts.ts";
 import { VolumeTransfers } from "./volume-transfers.ts";
 
 /** The connections to the nodes, which the cluster's own key opens. */
@@ -76,7 +78,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
   const agentShell = (node: Node): HostCommands => createAgentShell(callsInput, node);
   const removedHosts = createRemovedHosts(queue, clock, log, links);
   const deletions = createVolumeDeletions(input, agentShell);
-  const hosts = { clusterId: clusterOf(queue.state).id, shell: agentShell, stream: createHostStream(callsInput) };
+  const hosts = waysToVolumes(input, callsInput);
   const volumes = createVolumeHosts(hosts);
   const transfers = new VolumeTransfers({
     clock,
@@ -142,6 +144,12 @@ function createImageKeeper(
     world: () => coordinator.worldOf(queue.state),
     hosts: createImageHosts(calls, blobs),
   });
+}
+
+function waysToVolumes({ queue, clock, log }: HostWorkInput, calls: AgentCallsInput): VolumeHostsInput {
+  const stream = createHostStream(calls);
+  const pipe = createNodePipe({ stream, clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") });
+  return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(calls, node), stream, pipe };
 }
 
 /** Deletes the data of removed volumes with the nodes' own engines. */

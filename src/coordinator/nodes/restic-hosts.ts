@@ -1,5 +1,4 @@
-// Runs restic on nodes for the backups of volumes. A repository on another node is reached through the coordinator, which connects a program on
-// the one with a program on the other: nodes cannot log in to each other.
+// Runs restic on nodes for the backups of volumes. For a repository on another node, restic is connected with an SFTP server there.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
@@ -19,7 +18,8 @@ import {
   verifyBackupArgv,
 } from "../../ssh/restic-scripts.ts";
 import { incomingName } from "../../ssh/volume-scripts.ts";
-import type { HostStream } from "./host-stream.ts";
+import { drain } from "./host-stream.ts";
+import type { VolumeHostsInput } from "./volume-hosts.ts";
 
 /** A volume on a node, and where its backups are. */
 export type BackupPlace = {
@@ -59,13 +59,7 @@ export type ResticHosts = {
 /** Results of more calls than that are never there at once. */
 const MAX_CALLS = 100;
 
-export type ResticHostsInput = {
-  readonly clusterId: string;
-  readonly shell: (node: Node) => HostCommands;
-  readonly stream: HostStream;
-};
-
-export function createResticHosts({ clusterId, shell, stream }: ResticHostsInput): ResticHosts {
+export function createResticHosts({ clusterId, shell, stream, pipe }: VolumeHostsInput): ResticHosts {
   let calls = 0;
   const run = async (place: BackupPlace, argvOf: (where: ResticPlace) => readonly string[]): Promise<string> => {
     const { node, volume } = place;
@@ -77,8 +71,8 @@ export function createResticHosts({ clusterId, shell, stream }: ResticHostsInput
     const head = new TextEncoder().encode(secretLines(place.secrets));
     const other = place.repositoryNode;
     if (place.repository.kind === "node" && other !== undefined && other.id !== node.id)
-      await connect(stream, { node, argv, head }, other);
-    else for await (const _ of stream(node, argv, [head]));
+      await pipe({ node, argv, head }, { node: other, argv: sftpServerArgv() });
+    else await drain(stream(node, argv, [head]));
     const { exitCode, stdout, stderr } = await host.exec(["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result], {
       root: true,
     });
@@ -112,24 +106,6 @@ export function createResticHosts({ clusterId, shell, stream }: ResticHostsInput
       ) as VerifyOutcome;
     },
   };
-}
-
-type Program = { readonly node: Node; readonly argv: readonly string[]; readonly head: Uint8Array };
-
-/** Connects the program's input and output with an SFTP server on another node. */
-async function connect(stream: HostStream, { node, argv, head }: Program, other: Node): Promise<void> {
-  const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
-  const writer = writable.getWriter();
-  async function* input(): AsyncGenerator<Uint8Array> {
-    yield head;
-    yield* stream(other, sftpServerArgv(), readable);
-  }
-  try {
-    // a server that has ended takes no more: why it ended is what the program's stream throws
-    for await (const bytes of stream(node, argv, input())) await writer.write(bytes).catch(() => undefined);
-  } finally {
-    await writer.close().catch(() => undefined);
-  }
 }
 
 /** The version that a host has, or would get. dnf's distributions have had a newer one than davit asks for from the start. */

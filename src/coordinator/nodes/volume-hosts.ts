@@ -21,7 +21,8 @@ import {
   unpackArgv,
   verifyArgv,
 } from "../../ssh/volume-scripts.ts";
-import type { HostStream } from "./host-stream.ts";
+import { drain, type HostStream } from "./host-stream.ts";
+import type { NodePipe } from "./node-pipes.ts";
 
 export type VolumeHosts = {
   /** Bytes that volumes take up on a node, by name; what was not counted within seconds is left out. */
@@ -51,9 +52,10 @@ export type VolumeHostsInput = {
   readonly clusterId: string;
   readonly shell: (node: Node) => HostCommands;
   readonly stream: HostStream;
+  readonly pipe: NodePipe;
 };
 
-export function createVolumeHosts({ clusterId, shell, stream }: VolumeHostsInput): VolumeHosts {
+export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHostsInput): VolumeHosts {
   const receiving = new Set<string>();
   const discard = async (node: Node, { id }: Volume): Promise<void> => {
     await drain(stream(node, discardArgv(incomingName(id)))).catch(() => undefined);
@@ -81,7 +83,7 @@ export function createVolumeHosts({ clusterId, shell, stream }: VolumeHostsInput
       const pass = { volume: name, work: workOf(id), isLast };
       const arrived = (): AsyncIterable<Uint8Array> => stream(to, listArgv(incoming, clusterId));
       await drain(stream(to, removeArgv(incoming, clusterId), stream(from, compareArgv(pass), arrived())));
-      await drain(stream(to, unpackArgv(incoming), stream(from, sendArgv(pass))));
+      await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(incoming) });
       await drain(isLast ? stream(from, verifyArgv(pass), arrived()) : stream(from, arrivedArgv(pass.work)));
     },
     place: async (node, { id, name, labels }, how) => {
@@ -96,9 +98,4 @@ export function createVolumeHosts({ clusterId, shell, stream }: VolumeHostsInput
 /** Where a node keeps lists of a volume that moves away. */
 function workOf(id: VolumeId): string {
   return `${STATE_DIR}/moves/${id}`;
-}
-
-/** Waits for the end of a program that says nothing of interest. */
-export async function drain(output: AsyncIterable<Uint8Array>): Promise<void> {
-  for await (const _ of output);
 }

@@ -107,6 +107,22 @@ test("a volume without backups in its Compose file is backed up by command, and 
   await shop.remove();
 }, 400_000);
 
+test("nodes that cannot log in to each other make backups and moves through the coordinator", async () => {
+  const { coordinator } = cluster;
+  const failed = "a direct copy between two nodes failed";
+  expect(coordinator.log).not.toContain(failed);
+  const sum = await lab.on(home, `sha256sum < ${DATA}/large`);
+  const rule = `type filter hook input priority 0; ip saddr ${lab.ip(home)} tcp dport 22 drop;`;
+  await lab.on(other, `nft 'table ip closed { chain input { ${rule} }; }'`);
+  await coordinator.must(["volume", "backup", "safe_data"]);
+  expect(coordinator.log).toContain(failed);
+  await coordinator.must(["volume", "move", "safe_data", other]);
+  expect(await lab.on(other, `sha256sum < ${DATA}/large`)).toBe(sum);
+  expect(await lab.on(other, "pgrep -fc '[d]avit-direct' || true")).toBe("0");
+  await coordinator.must(["volume", "move", "safe_data", home]);
+  await coordinator.must(["volume", "prune", "--yes"]);
+}, 400_000);
+
 test("a backup and a restore that are killed before each of their commands in turn finish in the end, and leave no program paused", async () => {
   const result = resultFile("killed", 1);
   const place = { volumeId: "killed", repository: "/srv/killed", connect: "", lockName: "here", label: "data", result };

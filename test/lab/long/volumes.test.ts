@@ -144,6 +144,10 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
   expect(await mustShell(`$davit volume move moved_data ${home} 2>&1`)).toContain(
     `volume moved_data moved from ${first} to ${home}`,
   );
+  // straight from node to node, with a key that is gone again
+  expect(await lab.on(home, "journalctl -u ssh")).toContain(`Accepted publickey for davit from ${lab.ip(first)} `);
+  expect(coordinator.log).not.toContain("a direct copy between two nodes failed");
+  for (const node of [first, home]) expect(await lab.on(node, "cd /run/davit/direct; ls; cat keys")).toBe("keys\nlock");
   for (const afterMs of [700, 3_000]) {
     const to = cluster.nodes.find((node) => node !== home) ?? "";
     await coordinator.must(["volume", "move", "moved_data", to, "--detach"]);

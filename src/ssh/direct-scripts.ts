@@ -1,0 +1,102 @@
+// What connects a program on one node with a program on another, over the second one's SSH server. The key is made for one connection. It opens
+// no shell and forwards nothing: it leads to two named pipes, at which the program waits. Argument lists; runs nothing.
+
+import { RUNTIME_DIR, USER, USER_HOME } from "./paths.ts";
+
+/** In memory. Each script has a folder here, whose name begins with its process id. */
+const PLACE = `${RUNTIME_DIR}/direct`;
+/** Not the file with the cluster's key, so that no fault here locks the coordinator out. */
+const KEYS_FILE = ".ssh/authorized_keys2";
+
+/** `list_keys` also deletes what killed scripts have left. Until then their keys lead to pipes that nobody reads, and expire. */
+const COMMON = `set -euo pipefail
+shopt -s nullglob
+install -d -m 750 -g ${USER} ${PLACE}
+work=$(mktemp -d ${PLACE}/$$.XXXXXXXX)
+list_keys() (
+  flock 9
+  for folder in ${PLACE}/[0-9]*; do
+    name=\${folder##*/}
+    [ -d "/proc/\${name%.*}" ] || rm -rf "$folder"
+  done
+  cat /dev/null ${PLACE}/*/authorized >${PLACE}/keys.new 2>/dev/null || true
+  chmod 644 ${PLACE}/keys.new
+  mv ${PLACE}/keys.new ${PLACE}/keys
+) 9>${PLACE}/lock
+tidy() { rm -rf "$work"; list_keys; }
+trap tidy EXIT`;
+
+function script(text: string, ...words: readonly string[]): readonly string[] {
+  return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-direct", ...words];
+}
+
+/** Writes a line when the key is accepted. Then waits for one connection, withdraws the key, and runs the program on that connection. */
+export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
+  return script(
+    `# a login that must fail is not tried: programs such as fail2ban count it
+[[ $(sshd -T -C user=${USER}) == *" ${KEYS_FILE}"* ]] || { echo "its sshd does not read ${KEYS_FILE} (AuthorizedKeysFile)" >&2; exit 1; }
+[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${PLACE}/keys ${USER_HOME}/${KEYS_FILE}
+mkfifo -m 660 "$work/in" "$work/out"
+chgrp -R ${USER} "$work"
+chmod 710 "$work"
+printf 'restrict,expiry-time="%s",command="%s" %s\\n' "$(date -d '5 minutes' +%Y%m%d%H%M)" "cat $work/out & exec cat >$work/in" "$1" >"$work/authorized"
+list_keys
+echo
+exec <"$work/in" >"$work/out"
+tidy
+echo connected
+exec "\${@:2}"`,
+    publicKey,
+    ...argv,
+  );
+}
+
+export type Peer = {
+  readonly host: string;
+  readonly port: number;
+  /** "type base64". */
+  readonly hostKey: string;
+};
+
+/** Most processors have instructions for AES, which OpenSSH's first choice does not use. */
+const OPTIONS = [
+  "BatchMode=yes",
+  "IdentitiesOnly=yes",
+  "StrictHostKeyChecking=yes",
+  "HostKeyAlias=peer",
+  "CheckHostIP=no",
+  "UpdateHostKeys=no",
+  "ConnectTimeout=5",
+  "ServerAliveInterval=5",
+  "ServerAliveCountMax=6",
+  "LogLevel=ERROR",
+  "Ciphers=^aes128-gcm@openssh.com",
+];
+
+/**
+ * Reads the private key up to a zero byte, and writes a line when it is connected. The program reads the rest of the input, and then the
+ * connection. A connection that breaks ends the script's whole process group: a program may wait for an answer for good.
+ */
+export function connectArgv({ host, port, hostKey }: Peer, argv: readonly string[]): readonly string[] {
+  return script(
+    `IFS= read -r -d '' key
+(umask 077; printf %s "$key" >"$work/key")
+echo "peer $3" >"$work/known"
+mkfifo "$work/answers"
+exec 4>&1 5<&0
+{
+  read -r -t 30 greeting <&3 && [ "$greeting" = connected ] || { echo "no connection to $1" >&2; tidy; kill -KILL 0; }
+  tidy
+  echo >&4
+  "\${@:4}" < <(cat <&5; exec cat <&3)
+} 3<"$work/answers" | {
+  ssh -F none -T ${OPTIONS.map((option) => `-o ${option}`).join(" ")} \\
+    -o "UserKnownHostsFile=$work/known" -i "$work/key" -p "$2" -l ${USER} -- "$1" davit >"$work/answers" ||
+    { echo "the connection to $1 failed" >&2; tidy; kill -KILL 0; }
+}`,
+    host,
+    String(port),
+    hostKey,
+    ...argv,
+  );
+}
