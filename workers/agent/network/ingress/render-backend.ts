@@ -27,11 +27,12 @@ const MAINTENANCE_PAGE =
   "<!doctype html><title>Maintenance</title><p>This service is being worked on. Please come back in a while.</p>";
 
 /**
- * A server is left out when it fails three checks in a row. Failed requests only bring the next check forward: under overload they say nothing
- * about the server, and without it every request would fail.
+ * A server is left out when it fails ten checks in a row. Failed requests only bring the next check forward: under overload they say nothing
+ * about the server, and without it every request would fail. Single checks fail then, too, because its queue of connections is full.
+ * Tasks that have died are removed sooner, by the agents.
  */
 const SERVER =
-  "check inter 10s fastinter 1s downinter 2s rise 1 fall 3 observe layer4 error-limit 3 on-error fastinter";
+  "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
 
 /** What a spare backend is made of, and a route without options needs: nothing of its own. */
 export const PLAIN: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
