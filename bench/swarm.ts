@@ -31,7 +31,8 @@ type Measurement = {
 const STARTS_AT_ONCE = 4;
 const UPDATED = 6;
 const GRACE_S = 1;
-const PLAIN_NETWORK = "bridge";
+/** Not the default bridge: on every other network the engine sets up a resolver in each container, for Swarm and davit alike. */
+const PLAIN_NETWORK = "floor";
 /** For what an orchestrator or an engine may be slow with: thirty tasks on a busy machine. */
 const PATIENCE_MS = 300_000;
 
@@ -40,6 +41,7 @@ export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promi
   const image = (tag: Tag): string => `${cluster.lab.registry}/web:${tag}`;
   for (const tag of ["v1", "v2"] as const)
     await Promise.all(cluster.nodes.map((node) => cluster.lab.on(node, `docker pull -q ${image(tag)}`)));
+  await Promise.all(cluster.nodes.map((node) => cluster.lab.on(node, `docker network create ${PLAIN_NETWORK}`)));
   const contenders = { davit: davitOn(cluster, image), swarm: swarmOn(cluster, image) };
   const measurements = [
     creation(6, 0.5, image("v1")),
