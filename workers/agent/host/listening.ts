@@ -47,7 +47,8 @@ export function isLoopback(address: string): boolean {
   return address.startsWith("127.") || address === "00000000000000000000000001000000";
 }
 
-function readListeners(): readonly Listening[] {
+/** The kernel walks its whole table of connections for it, which takes milliseconds. */
+export function readListeners(): readonly Listening[] {
   return TABLES.flatMap(({ file, protocol }) => {
     try {
       return parseListeners(readFileSync(file, "utf8"), protocol);
@@ -83,12 +84,8 @@ function readBeginning(path: string): string {
 }
 
 /** Every port that is listened on beyond loopback, as the coordinator's planner names it, "tcp/22", sorted; without those in `own` ("8080/tcp"). */
-export function listeningPorts(own: ReadonlySet<string>): readonly string[] {
-  const ports = new Set(
-    readListeners()
-      .filter((listener) => !isLoopback(listener.address))
-      .map((listener) => listener.port),
-  );
+export function listeningPorts(own: ReadonlySet<string>, sockets: readonly Listening[]): readonly string[] {
+  const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));
   return [...ports]
     .filter((port) => !own.has(port))
     .map((port) => port.split("/").toReversed().join("/"))
@@ -99,8 +96,8 @@ export function listeningPorts(own: ReadonlySet<string>): readonly string[] {
 export class ListenerReader {
   #known: ReadonlyMap<string, string | undefined> = new Map();
 
-  read(own: ReadonlySet<string>): readonly Listener[] {
-    const found = readListeners().filter(({ port, address }) => !own.has(port) && !isOfIpv6(address));
+  read(own: ReadonlySet<string>, sockets = readListeners()): readonly Listener[] {
+    const found = sockets.filter(({ port, address }) => !own.has(port) && !isOfIpv6(address));
     const known = new Map(
       found.map(({ inode }) => [inode, this.#known.has(inode) ? this.#known.get(inode) : processOf(inode)] as const),
     );

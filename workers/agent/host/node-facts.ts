@@ -4,7 +4,7 @@
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { ContainerEngine, EngineInfo } from "../../../src/ports/container-engine.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import { ListenerReader, listeningPorts } from "./listening.ts";
+import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
 
 export class NodeFactsReader {
   readonly #engine: ContainerEngine;
@@ -39,6 +39,7 @@ export class NodeFactsReader {
     this.#info ??= await this.#ask();
     const info = this.#info;
     const own = this.#ownPorts();
+    const sockets = readListeners();
     return {
       ...this.#fixed,
       engineVersion: info?.version ?? "",
@@ -46,8 +47,8 @@ export class NodeFactsReader {
       platform: { os: info?.os ?? process.platform, arch: platformArch(info?.arch ?? process.arch) },
       kernel: info?.kernel ?? "",
       resources: { cpus: info?.cpus ?? 0, memoryBytes: info?.memoryBytes ?? 0, generic: {} },
-      listening: listeningPorts(own),
-      listeners: this.#listeners.read(own),
+      listening: listeningPorts(own, sockets),
+      listeners: this.#listeners.read(own, sockets),
     };
   }
 

@@ -137,8 +137,10 @@ export class ResolverPart implements NetworkPart {
     const { directory } = this.#ports;
     await mkdir(directory, { recursive: true, mode: 0o755 });
     const wanted = tasks.filter((task) => hasOwnResolvConf(task));
-    for (const task of wanted)
-      await writeInPlace(resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId));
+    // all at once: each new file waits for the disk, and no container starts before the last
+    await Promise.all(
+      wanted.map((task) => writeInPlace(resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId))),
+    );
     const names = new Set<string>(wanted.map(({ taskId }) => taskId));
     for (const name of await readdir(directory))
       if (!names.has(name)) await rm(`${directory}/${name}`, { force: true });
