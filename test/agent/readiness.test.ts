@@ -56,7 +56,11 @@ describe("the ports that a task must listen on", () => {
     const exposing = withExposed(spec({}), [9001, 9000, 9001]);
     expect(awaitedPorts(exposing)).toEqual({ called: [], declared: [9000, 9001] });
     expect(exposing.template).toEqual(spec({}).template);
-    for (const other of [spec({ ports: [port(80)] }), spec({ settleMs: 3_000 })])
+    for (const other of [
+      spec({ ports: [port(80)] }),
+      spec({ settleMs: 3_000 }),
+      spec({}, { mode: { kind: "global-job" } }),
+    ])
       expect(withExposed(other, [9000])).toEqual(other);
   });
 

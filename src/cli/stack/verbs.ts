@@ -16,6 +16,7 @@ import { awaitDeletions } from "../volume.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { atLines } from "./at-lines.ts";
 import { buildImages } from "./build.ts";
+import { asCoordinatorKnows } from "./older-coordinator.ts";
 import { readSecrets } from "./secrets.ts";
 
 type DeployFlags = ComposeFlags &
@@ -70,7 +71,8 @@ export async function deployStack(
   await checkKnowsFunctions(client, stack);
   const before = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await checkActive(context, stack, merged, before.length > 0);
-  const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body: stack, dryRun: flags.dryRun }).catch(
+  const body = await asCoordinatorKnows(client, stack);
+  const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun: flags.dryRun }).catch(
     (error: unknown) => Promise.reject(atLines(error, stack.name, merged)),
   );
   if (flags.json) sayJson(context, plan);

@@ -5,6 +5,7 @@ import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
 import { restartService, updateService } from "../../../src/core/commands/services.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import { withExposed } from "../../../src/core/work/awaited-ports.ts";
 import { JOB, template } from "../../fakes/world-model.ts";
 import { serviceOf, type ServiceChanges, stackOf } from "../../fakes/stacks.ts";
 import { deploy, serve } from "../../api/serving.ts";
@@ -75,6 +76,17 @@ describe("restart: true", () => {
   async function forces(backend: TestBackend): Promise<Readonly<Record<string, number>>> {
     return Object.fromEntries([...backend.world().state.service.values()].map(({ name, force }) => [name, force]));
   }
+
+  test("restarts nothing when the other only gets its ports of expose, as after an upgrade", async () => {
+    const backend = await createTestBackend();
+    const before = stack("db:1");
+    await backend.mutate(deployStack(before));
+    const services = before.services.map((each) => withExposed(each, [5432]));
+    const { result } = await backend.mutate(deployStack({ ...before, services }));
+    const updates = result.steps.filter(({ kind }) => kind === "update");
+    expect(updates.map(({ replacesTasks }) => replacesTasks)).toEqual([false, false, false, false]);
+    expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
+  });
 
   test("makes the tasks anew when a deploy changes those of the other, over several services, and no more than once", async () => {
     const backend = await createTestBackend();

@@ -44,6 +44,9 @@ beforeAll(async () => {
     },
   });
   await must(old, ["deploy", "-f", "-", "--name", "shop"], { stdin: compose });
+  // the new command line sends the old coordinator nothing that it would refuse
+  const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
+  await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
 });
 afterAll(async () => {
   rmSync(home, { recursive: true, force: true });
