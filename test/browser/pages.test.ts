@@ -12,6 +12,7 @@ const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots")
 /** Paths, each with a text that is there when it has loaded. */
 const PAGES = {
   "": "shop_mail does not run",
+  services: /^Services.*shop_worker/,
   "services/shop_web": "peak",
   "services/shop_web/logs": "8 lines",
   "services/shop_api/versions": "+ container.image: api:3.2",

@@ -47,7 +47,7 @@ test("an update is paused, resumed, promoted and rolled back from the overview",
     Pause: ", paused",
     Resume: "Promote",
     Promote: "of 6 done",
-    "Roll back": "rollback from version 2 to 1",
+    "Roll back": /rollback from version 2 to 1.* of 6 done/,
   })) {
     await change(update, verb);
     backend.run(500);
@@ -110,6 +110,21 @@ test("a Compose file is refused with its line, uploaded as UTF-16, and deployed 
   await showPlan();
   await page.getByRole("button", { name: "Deploy blog" }).click();
   await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
+});
+
+test("a missing label is proposed, and Enter in its value saves it without a line break", async () => {
+  const { page, main, client, backend } = await openShop();
+  const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  await deploy(client, stackOf("fast", [serviceOf("fast", "db", { template: { placement } })]));
+  backend.run(1_000);
+  await expectText(main, "Give a node the label disk=ssd");
+  await page.getByRole("link", { name: "See what each node lacks" }).click();
+  await page.getByRole("button", { name: "Set label disk=ssd" }).first().click();
+  await page.getByLabel("Value 1").press("Enter");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  backend.run(5_000);
+  await expectText(main, "fast_dbhealthy");
 });
 
 test("a lost node is a problem, but not the services that run elsewhere by now", async () => {

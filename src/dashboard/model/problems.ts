@@ -47,7 +47,11 @@ function ofService(cluster: Cluster, { name, healthy, desired, problem }: Servic
   const task = cluster.tasks.get(problem.taskId ?? "");
   // its tasks were replaced elsewhere, and the node has a problem of its own
   if (task?.unseenSince !== undefined && healthy >= desired) return undefined;
-  const advice = `${problem.hint.replace(/^./, (first) => first.toUpperCase())}.`;
+  const label = missingLabel(problem.reason)?.join("=");
+  const advice =
+    label !== undefined
+      ? `Give a node the label ${label} under Placement, or deploy the service without this constraint.`
+      : `${problem.hint.replace(/^./, (first) => first.toUpperCase())}.`;
   const found = {
     page: "services",
     name,
@@ -61,6 +65,12 @@ function ofService(cluster: Cluster, { name, healthy, desired, problem }: Servic
     tone: "warn",
     what: healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "cannot start new tasks",
   };
+}
+
+/** The label that a reason of the scheduler asks for. */
+export function missingLabel(reason: string): readonly [name: string, value: string] | undefined {
+  const [, name, value] = /lacks? label ([\w./-]+)=([\w./-]+)(?:$|;)/.exec(reason) ?? [];
+  return name === undefined || value === undefined ? undefined : [name, value];
 }
 
 function remediesFor({ unseenSince, state, reason }: TaskView): readonly Remedy[] {

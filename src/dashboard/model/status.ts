@@ -15,7 +15,8 @@ export function taskStatus(task: TaskView): Status {
   if (state === "failed" || state === "rejected") return ["bad", state];
   if (state === "complete" || state === "shutdown") return ["quiet", state];
   if (task.unseenSince !== undefined) return ["warn", "unreachable"];
-  if (task.desired !== "running") return ["quiet", "stopping"];
+  if (task.desired !== "running" || task.reason.startsWith("stops once")) return ["quiet", "stopping"];
+  if (state === "ready") return ["busy", task.reason.endsWith("stops first") ? "waits for the old task" : "prepared"];
   if (state !== "running") return [state === "pending" ? "warn" : "busy", state];
   if (healthy === undefined) return ["busy", "starting"];
   return healthy ? ["good", "healthy"] : ["bad", "unhealthy"];

@@ -6,7 +6,7 @@ import UPlot from "uplot";
 import { bytes } from "../../cli/render/units.ts";
 import { type Figure, pointsOf, type Point, withPoint } from "../model/series.ts";
 import { usageStore, useAnswer } from "./live.ts";
-import { percent, Waiting } from "./parts.tsx";
+import { count, percent, Waiting } from "./parts.tsx";
 import { useStore } from "./store.ts";
 
 /** `least`: the axis reaches at least so high, so that noise stays flat. */
@@ -18,8 +18,16 @@ type Graph = {
   readonly isBinary?: true;
 };
 
+function cpuGraph(cores: number): Graph {
+  return {
+    title: "CPU",
+    lines: [["cpuCores", `of ${count(cores, "core")}`]],
+    render: (used) => percent(used / cores),
+    least: 0.02 * cores,
+  };
+}
+
 const GRAPHS: readonly Graph[] = [
-  { title: "CPU", lines: [["cpuCores", "of one core"]], render: percent, least: 0.02 },
   { title: "Memory", lines: [["memoryBytes", "used"]], render: bytes, least: 1_048_576, isBinary: true },
   {
     title: "Requests",
@@ -50,7 +58,15 @@ const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle
 
 document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/graphs.css" }));
 
-export function Graphs({ kind, id }: { readonly kind: "service" | "node"; readonly id: string }): VNode {
+export function Graphs({
+  kind,
+  id,
+  cores = 1,
+}: {
+  readonly kind: "service" | "node";
+  readonly id: string;
+  readonly cores?: number;
+}): VNode {
   const [seconds, setSeconds] = useState(RANGES["15 min"]);
   const { value, failure } = useAnswer("GET /v1/usage/history", { [kind]: id, seconds });
   const usage = useStore(usageStore);
@@ -61,7 +77,7 @@ export function Graphs({ kind, id }: { readonly kind: "service" | "node"; readon
     const point = { ...usage[`${kind}s`].find((each) => each.id === id), atSeconds: Date.parse(usage.at) / 1_000 };
     setPoints((before) => withPoint(before, point, seconds));
   }, [usage, value]);
-  const measured = GRAPHS.filter(({ lines }) =>
+  const measured = [cpuGraph(cores), ...GRAPHS].filter(({ lines }) =>
     lines.some(([figure]) => points.some((point) => point[figure] !== undefined)),
   );
   return (
@@ -80,6 +96,9 @@ export function Graphs({ kind, id }: { readonly kind: "service" | "node"; readon
         <Waiting failure={failure} what="the graphs" />
       ) : (
         measured.length === 0 && <p class="empty">Nothing was measured in this time.</p>
+      )}
+      {value && measured.length > 0 && (
+        <p class="dim tools">Averages over {value.stepSeconds / 60} min, continued live while this page is open.</p>
       )}
       <div class="graphs">
         {measured.map((graph) => (

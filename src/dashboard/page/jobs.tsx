@@ -113,7 +113,7 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
       {run !== undefined && (
         <>
           <h2>Logs of run {run}</h2>
-          <Logs key={job.active.includes(run)} of="jobs" id={job.id} run={run} />
+          <Logs key={job.active.includes(run)} of="jobs" id={job.id} run={run} hasEnded={!job.active.includes(run)} />
         </>
       )}
     </>

@@ -17,11 +17,16 @@ const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycl
 
 /** `view` is made once: Preact skips what it has drawn already. */
 type Line = { readonly atMs: number; readonly text: string; readonly view: VNode };
-type LogsProps = { readonly of: "services" | "tasks" | "jobs"; readonly id: string; readonly run?: number };
+type LogsProps = {
+  readonly of: "services" | "tasks" | "jobs";
+  readonly id: string;
+  readonly run?: number;
+  readonly hasEnded?: boolean;
+};
 
 let lastKey = 0;
 
-export function Logs({ of, id, run }: LogsProps): VNode {
+export function Logs({ of, id, run, hasEnded = false }: LogsProps): VNode {
   const input = { ref: id, follow: true, tail: TAIL_LINES, ...(run === undefined ? {} : { run }) };
   const { items, failure } = useStream(`GET /v1/${of}/{ref}/logs`, input, added);
   const [field, fits] = useFilter("Filter lines");
@@ -45,7 +50,8 @@ export function Logs({ of, id, run }: LogsProps): VNode {
           {held === undefined ? "Stop following" : "Follow"}
         </button>
         <span class="dim">
-          {count(shown.length, "line")}, {held === undefined && failure === undefined ? "live" : "stopped"}
+          {count(shown.length, "line")},{" "}
+          {hasEnded ? "ended" : held === undefined && failure === undefined ? "live" : "stopped"}
         </span>
       </div>
       <Failed failure={failure} />
@@ -58,7 +64,7 @@ export function Logs({ of, id, run }: LogsProps): VNode {
         tabIndex={0}
         onScroll={(event) => scrolled(event.currentTarget)}
       >
-        {items.length === 0 && "No output yet. New lines appear here."}
+        {items.length === 0 && (hasEnded ? "No output." : "No output yet. New lines appear here.")}
         {shown.map(({ view }) => view)}
       </div>
     </>

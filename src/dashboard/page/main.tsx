@@ -24,7 +24,7 @@ type Page = {
 
 const PAGES: readonly Page[] = [
   { path: "", title: "Overview", View: Overview },
-  { path: "services", title: "Service", View: Service, isListed: () => false },
+  { path: "services", title: "Services", View: Service },
   { path: "nodes", title: "Nodes", View: Nodes },
   { path: "tasks", title: "Tasks", View: Tasks },
   { path: "jobs", title: "Jobs", View: Jobs },
@@ -73,7 +73,7 @@ function App(): VNode {
         </nav>
         {cluster && (
           <span class="dim end">
-            {caller?.role}
+            {caller?.name}: {caller?.role}
             {caller?.stack && ` of ${caller.stack}`} · {trouble === undefined ? "live" : "not connected"}
           </span>
         )}

@@ -104,7 +104,7 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
       </Heading>
       <Facts facts={Object.fromEntries(Object.entries(FACTS).map(([term, of]) => [term, of(node)]))} />
       <Notices cluster={cluster} page="nodes" name={node.name} />
-      <Graphs kind="node" id={node.id} />
+      <Graphs kind="node" id={node.id} cores={node.resources.cpus} />
       <h2>Tasks</h2>
       <TaskTable tasks={[...cluster.tasks.values()].filter(({ nodeId }) => nodeId === node.id)} />
     </>
@@ -121,22 +121,24 @@ function confirmDead({ id: ref, name }: NodeView): Change {
   };
 }
 
-/** `withStops`: also those that keep tasks away. */
+/** `withStops`: also those that keep tasks away. `lacks`: a label to propose. */
 export function NodeButtons({
   node,
   withStops = false,
+  lacks,
 }: {
   readonly node: NodeView | undefined;
   readonly withStops?: boolean;
+  readonly lacks?: readonly [string, string] | undefined;
 }): VNode | null {
   if (node === undefined || !isAdmin()) return null;
   const { id: ref, name: subject } = node;
   const labels: Change = {
-    verb: "Change labels",
+    verb: lacks === undefined ? "Change labels" : `Set label ${lacks.join("=")}`,
     confirm: "Save",
     subject,
     effect: "Placement constraints of services choose nodes by these labels.",
-    fields: <Pairs values={node.labels} />,
+    fields: <Pairs values={node.labels} proposed={lacks} />,
     run: (field) => ask("PATCH /v1/nodes/{ref}", { ref, body: { labels: changedPairs(field) } }),
   };
   const to = (availability: NodeView["availability"], verb: string, effect: string): VNode => (

@@ -5,7 +5,7 @@ import type { RolloutView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { type Problem, problemsOf, type Remedy } from "../model/problems.ts";
-import { isPaused } from "../model/status.ts";
+import { isPaused, taskStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { mayChange, nowMs } from "./live.ts";
 import { Bar, href, Link, useFirst, When } from "./parts.tsx";
@@ -31,7 +31,7 @@ export function Notices({ cluster, page, name }: NoticesProps): VNode {
       ...problems.map((problem) => (
         <ProblemNotice key={problem.page + problem.name} cluster={cluster} problem={problem} />
       )),
-      ...rollouts.map((rollout) => <RolloutNotice key={rollout.serviceId} rollout={rollout} />),
+      ...rollouts.map((rollout) => <RolloutNotice key={rollout.serviceId} cluster={cluster} rollout={rollout} />),
     ],
     FIRST_NOTICES,
   );
@@ -87,7 +87,7 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
       </a>
     );
   if (remedy === "placement")
-    return (
+    return location.hash === href("services", service.name, "placement") ? null : (
       <a class="button" href={href("services", service.name, "placement")}>
         See what each node lacks
       </a>
@@ -98,8 +98,19 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
   return change !== undefined && mayChange(service) ? <ChangeButton change={change} /> : null;
 }
 
-function RolloutNotice({ rollout }: { readonly rollout: RolloutView }): VNode {
-  const { service, strategy, fromVersion, toVersion, progress, message, promotesAt, keptUntil } = rollout;
+/** Also where the coordinator has not counted yet. */
+function progressOf({ services, tasksOf }: Cluster, rollout: RolloutView): RolloutView["progress"] {
+  const { serviceId, progress, fromVersion, toVersion } = rollout;
+  if (progress !== undefined || fromVersion === toVersion || rollout.phase === "trial") return progress;
+  const done = (tasksOf.get(serviceId) ?? []).filter(
+    (task) => task.specVersion === toVersion && taskStatus(task)[0] === "good",
+  );
+  return { done: done.length, of: services.get(serviceId)?.desired ?? 0 };
+}
+
+function RolloutNotice({ cluster, rollout }: { readonly cluster: Cluster; readonly rollout: RolloutView }): VNode {
+  const { service, strategy, fromVersion, toVersion, message, promotesAt, keptUntil } = rollout;
+  const progress = progressOf(cluster, rollout);
   const kind = strategy === "rollback" ? strategy : `${strategy} update`;
   return (
     <article class={`notice ${isPaused(rollout) ? "warn" : "busy"}`} aria-label={`Update of ${service}`}>

@@ -1,7 +1,7 @@
 // The first page: problems, updates, and all nodes and services as cards.
 
 import type { VNode } from "preact";
-import { bytes, shortImage } from "../../cli/render/units.ts";
+import { bytes } from "../../cli/render/units.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { byName, type Cluster } from "../model/cluster.ts";
 import { problemsOf } from "../model/problems.ts";
@@ -9,7 +9,20 @@ import { serviceStatus } from "../model/status.ts";
 import { nowMs, usageStore } from "./live.ts";
 import { NodeCards } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
-import { Badge, Bar, count, Heading, href, type PageProps, percent, useFilter, useFirst, When } from "./parts.tsx";
+import {
+  Badge,
+  Bar,
+  count,
+  Heading,
+  href,
+  ImageName,
+  type PageProps,
+  type Parent,
+  percent,
+  useFilter,
+  useFirst,
+  When,
+} from "./parts.tsx";
 
 const FIRST_CARDS = 120;
 /** So long a card mentions its last update. */
@@ -17,12 +30,6 @@ const RECENT_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {
   const problems = problemsOf(cluster, nowMs());
-  const [field, fits] = useFilter("Filter services");
-  const services = byName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
-  const [shown, more] = useFirst(
-    services.filter((each) => fits(`${each.name} ${each.image} ${serviceStatus(cluster, each)[1]}`)),
-    FIRST_CARDS,
-  );
   return (
     <>
       <Heading
@@ -32,15 +39,32 @@ export function Overview({ cluster }: PageProps): VNode {
         }
       >
         <span class="dim">
-          {count(cluster.nodes.size, "node")} · {count(services.length, "service")} ·{" "}
+          {count(cluster.nodes.size, "node")} · {count(cluster.services.size - cluster.jobs.size, "service")} ·{" "}
           {count(cluster.tasks.size, "task")}
         </span>
       </Heading>
       <Notices cluster={cluster} />
       <h2>Nodes</h2>
       <NodeCards cluster={cluster} />
-      <div class="row section">
+      <ServiceCards cluster={cluster}>
         <h2>Services</h2>
+      </ServiceCards>
+    </>
+  );
+}
+
+/** `children`: the heading. */
+export function ServiceCards({ cluster, children }: { readonly cluster: Cluster } & Parent): VNode {
+  const [field, fits] = useFilter("Filter services");
+  const services = byName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
+  const [shown, more] = useFirst(
+    services.filter((each) => fits(`${each.name} ${each.image} ${serviceStatus(cluster, each)[1]}`)),
+    FIRST_CARDS,
+  );
+  return (
+    <>
+      <div class="row section">
+        {children}
         {field}
       </div>
       {services.length === 0 ? (
@@ -73,8 +97,8 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
         <b>{name}</b>
         <Badge status={status} />
       </span>
-      <span class="dim cut" title={image}>
-        {shortImage(image).split("/").at(-1)}
+      <span class="dim cut">
+        <ImageName image={image} />
         {nodes.length > 0 && ` on ${nodes.length > 3 ? count(nodes.length, "node") : nodes.join(", ")}`}
       </span>
       <span class="row">

@@ -6,9 +6,11 @@ import { useState } from "preact/hooks";
 type Values = Readonly<Record<string, string>>;
 type Pair = readonly [name: string, value: string];
 
-export function Pairs({ values }: { readonly values: Values }): VNode {
+export function Pairs({ values, proposed }: { readonly values: Values; readonly proposed?: Pair | undefined }): VNode {
   const [before] = useState(values);
-  const [pairs, setPairs] = useState<readonly Pair[]>(Object.entries(values));
+  const [pairs, setPairs] = useState<readonly Pair[]>(
+    Object.entries({ ...values, ...(proposed && { [proposed[0]]: proposed[1] }) }),
+  );
   // the last row is for a new one
   const rows: readonly Pair[] = [...pairs, ["", ""]];
   const put = (at: number, pair: Pair): void => setPairs(pairs.toSpliced(at, 1, pair));
@@ -19,7 +21,7 @@ export function Pairs({ values }: { readonly values: Values }): VNode {
         <div class="pair">
           <input
             aria-label={`Name ${at + 1}`}
-            placeholder="new name"
+            placeholder="add a name"
             required={value !== ""}
             value={name}
             spellcheck={false}
@@ -28,6 +30,7 @@ export function Pairs({ values }: { readonly values: Values }): VNode {
           <textarea
             aria-label={`Value ${at + 1}`}
             placeholder="value"
+            onKeyDown={confirmOnEnter}
             rows={Math.min(4, value.split("\n").length)}
             value={value}
             spellcheck={false}
@@ -40,8 +43,21 @@ export function Pairs({ values }: { readonly values: Values }): VNode {
           )}
         </div>
       ))}
+      {pairs.map(
+        ([name, value]) =>
+          value !== value.trim() && (
+            <p class="notice warn">The value of {name} begins or ends with a space or line break.</p>
+          ),
+      )}
     </>
   );
+}
+
+/** As in any other field. Values of several lines are pasted, or typed with Shift+Enter. */
+function confirmOnEnter(event: KeyboardEvent): void {
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+  event.preventDefault();
+  (event.currentTarget as HTMLTextAreaElement).form?.requestSubmit();
 }
 
 /** What was changed in a form with Pairs; null removes a name. Throws if that is nothing, or not clear. */

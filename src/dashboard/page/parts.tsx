@@ -2,7 +2,7 @@
 
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { duration } from "../../cli/render/units.ts";
+import { duration, shortImage } from "../../cli/render/units.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Status } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
@@ -28,6 +28,11 @@ export function Links({ page, names }: { readonly page: string; readonly names: 
       ))}
     </span>
   );
+}
+
+/** Without its registry, for narrow places. */
+export function ImageName({ image }: { readonly image: string }): VNode {
+  return <span title={image}>{shortImage(image).split("/").at(-1)}</span>;
 }
 
 export function Badge({ status: [tone, word] }: { readonly status: Status }): VNode {

@@ -7,12 +7,14 @@ import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { settingsOf } from "../model/differences.ts";
+import { missingLabel } from "../model/problems.ts";
 import { serviceStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { Graphs, Logs } from "./lazy-parts.ts";
 import { mayChange, useAnswer } from "./live.ts";
 import { NodeButtons } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
+import { ServiceCards } from "./overview.tsx";
 import { Badge, Facts, Heading, href, Link, Missing, type PageProps, Tabs, Waiting, When } from "./parts.tsx";
 import {
   changeCommand,
@@ -34,13 +36,24 @@ type ServiceProps = { readonly cluster: Cluster; readonly service: ServiceView }
 
 const TABS: Readonly<Record<string, (props: ServiceProps) => VNode>> = {
   Tasks: TasksAndGraphs,
-  Logs: ({ service }) => <Logs of="services" id={service.id} />,
+  Logs: (props) => (
+    <>
+      <EarlierTasks {...props} />
+      <Logs of="services" id={props.service.id} />
+    </>
+  ),
   Versions,
   Placement,
   Settings,
 };
 
 export function Service({ cluster, name, tab }: PageProps): VNode {
+  if (name === "")
+    return (
+      <ServiceCards cluster={cluster}>
+        <h1>Services</h1>
+      </ServiceCards>
+    );
   const service = [...cluster.services.values()].find((each) => each.name === name);
   if (service === undefined) return <Missing what={`service ${name}`} />;
   const [title, Tab] = Object.entries(TABS).find(([each]) => each.toLowerCase() === tab) ?? ["Tasks", TasksAndGraphs];
@@ -93,7 +106,7 @@ function Head({ cluster, service }: ServiceProps): VNode {
           Routes: routes.map(({ host, path }) => host + path).join(", "),
           "Last update": rollout?.isUnderWay === false && (
             <>
-              {rollout.message}, <When at={rollout.completedAt ?? rollout.startedAt} />
+              <When at={rollout.completedAt ?? rollout.startedAt} />: {outcomeOf(rollout)}
             </>
           ),
         }}
@@ -103,17 +116,29 @@ function Head({ cluster, service }: ServiceProps): VNode {
   );
 }
 
+function outcomeOf({ state, message }: { readonly state: string; readonly message: string }): string {
+  return state === "watching"
+    ? `done; ${message}`
+    : message.replace(/^rolled back to version \d+: (?=rolled back)/, "");
+}
+
 function TasksAndGraphs({ cluster, service }: ServiceProps): VNode {
-  const [withEnded, setWithEnded] = useState(false);
   return (
     <>
       <TaskTable tasks={cluster.tasksOf.get(service.id) ?? []} />
-      <details onToggle={(event) => setWithEnded(event.currentTarget.open)}>
-        <summary>Ended tasks</summary>
-        {withEnded && <EndedTasks cluster={cluster} service={service} />}
-      </details>
+      <EarlierTasks cluster={cluster} service={service} />
       <Graphs kind="service" id={service.id} />
     </>
+  );
+}
+
+function EarlierTasks(props: ServiceProps): VNode {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <details onToggle={(event) => setOpen(event.currentTarget.open)}>
+      <summary>Ended tasks and their logs</summary>
+      {isOpen && <EndedTasks {...props} />}
+    </details>
   );
 }
 
@@ -168,7 +193,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
           : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
       </p>
       {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
-      {outcome && <p class="dim">Result: {outcome.message}</p>}
+      {outcome && <p class="dim">Result: {outcomeOf(outcome)}</p>}
     </article>
   );
 }
@@ -185,13 +210,15 @@ function Placement({ cluster, service }: ServiceProps): VNode {
         keyOf={({ node }) => node}
         columns={{
           Node: ({ node }) => <Link page="nodes" name={node} />,
-          Tasks: ({ tasks }) => tasks,
+          "Tasks of this service": ({ tasks }) => tasks,
           "Takes a task": ({ takes, reason }) => (
             <>
               <Badge status={takes ? ["good", "yes"] : ["warn", "no"]} /> {reason}
             </>
           ),
-          Actions: ({ nodeId }) => <NodeButtons node={cluster.nodes.get(nodeId)} />,
+          Actions: ({ nodeId, reason }) => (
+            <NodeButtons node={cluster.nodes.get(nodeId)} lacks={missingLabel(reason)} />
+          ),
         }}
       />
     </>

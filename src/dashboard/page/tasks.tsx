@@ -6,8 +6,20 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { byName } from "../model/cluster.ts";
 import { taskStatus } from "../model/status.ts";
 import { Logs, Shell } from "./lazy-parts.ts";
-import { hasShell, usageStore, useAnswer } from "./live.ts";
-import { Badge, Facts, Heading, href, Link, type PageProps, percent, Tabs, Waiting, When } from "./parts.tsx";
+import { clusterStore, hasShell, usageStore, useAnswer } from "./live.ts";
+import {
+  Badge,
+  Facts,
+  Heading,
+  href,
+  ImageName,
+  Link,
+  type PageProps,
+  percent,
+  Tabs,
+  Waiting,
+  When,
+} from "./parts.tsx";
 import { Table } from "./table.tsx";
 
 export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {
@@ -51,7 +63,8 @@ export function TaskTable({
           </>
         ),
         Node: ({ node }) => <Link page="nodes" name={node} />,
-        Version: ({ specVersion, image }) => <span title={image}>{specVersion}</span>,
+        Image: ({ image }) => <ImageName image={image} />,
+        Version: versionOf,
         Changed: ({ stateAt }) => <When at={stateAt} />,
         CPU: ({ id }) => figure(used.get(id)?.cpuCores, percent),
         Memory: ({ id }) => figure(used.get(id)?.memoryBytes, bytes),
@@ -61,8 +74,18 @@ export function TaskTable({
   );
 }
 
+/** During an update two tasks have the same name. */
+function versionOf({ serviceId, specVersion }: TaskView): string {
+  const rollout = clusterStore.value?.rollouts.get(serviceId);
+  if (rollout?.isUnderWay !== true || rollout.fromVersion === rollout.toVersion) return String(specVersion);
+  return `${specVersion} (${specVersion === rollout.toVersion ? "new" : "old"} task)`;
+}
+
 function reasonOf({ reason, attempt, desired, desiredReason }: TaskView): string {
-  return [attempt > 1 && `attempt ${attempt}`, reason || (desired !== "running" && desiredReason)]
+  return [
+    attempt > 1 && `attempt ${attempt}`,
+    reason || (desired !== "running" && `cause: ${desiredReason.replace(/^updated to/, "replaced by")}`),
+  ]
     .filter(Boolean)
     .join(": ");
 }
@@ -106,7 +129,7 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
         tabs={hasShell(task) || tab === "shell" ? ["Logs", "Shell"] : ["Logs"]}
         tab={tab || "logs"}
       />
-      {tab === "shell" ? <Shell task={id} /> : <Logs of="tasks" id={id} />}
+      {tab === "shell" ? <Shell task={id} /> : <Logs of="tasks" id={id} hasEnded={!cluster.tasks.has(id)} />}
     </>
   );
 }
