@@ -1,5 +1,6 @@
 // Fetches configs over the control stream, part by part: each part is asked for once the one before it is here, so that heartbeats and grants
 // pass between them, however large the config. One fetcher belongs to one session; its end ends every fetch.
+// Configs take turns: three parts at once are more than may wait in the stream, and the coordinator would close it.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
@@ -12,7 +13,8 @@ const MAX_CONFIG_CHARS = Math.ceil(MAX_CONFIG_BYTES / 3) * 4;
 
 type Fetch = {
   text: string;
-  timer: Timer;
+  /** Absent until it has its turn. */
+  timer?: Timer;
   readonly resolve: (bytes: Uint8Array) => void;
   readonly reject: (error: DavitError) => void;
 };
@@ -30,18 +32,16 @@ export class ConfigFetcher {
   /** The contents of a config. Rejects with `not_found` when the coordinator does not give it, else with `unavailable`. */
   fetch(config: string): Promise<Uint8Array> {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
-    this.#fetches
-      .get(config)
-      ?.reject(new DavitError("unavailable", `fetch config ${short(config)}: it was asked for again`));
-    this.#fetches.set(config, { text: "", timer: this.#giveUpLater(config), resolve, reject });
-    this.#send({ type: "wantConfig", config, offset: 0 });
+    this.#fail(config, "unavailable", "it was asked for again");
+    this.#fetches.set(config, { text: "", resolve, reject });
+    this.#beginNext();
     return promise;
   }
 
   /** A part that nobody waits for is left alone. */
   take(frame: ConfigPart | NoConfig): void {
     const fetch = this.#fetches.get(frame.config);
-    if (fetch === undefined) return;
+    if (fetch?.timer === undefined) return;
     if (frame.type === "noConfig")
       return this.#fail(frame.config, "not_found", "the coordinator does not have it for this node");
     if (frame.offset !== fetch.text.length) return;
@@ -55,11 +55,21 @@ export class ConfigFetcher {
     }
     this.#fetches.delete(frame.config);
     fetch.resolve(Buffer.from(fetch.text, "base64"));
+    this.#beginNext();
+  }
+
+  #beginNext(): void {
+    const [first] = this.#fetches;
+    if (first === undefined || first[1].timer !== undefined) return;
+    const [config, fetch] = first;
+    fetch.timer = this.#giveUpLater(config);
+    this.#send({ type: "wantConfig", config, offset: 0 });
   }
 
   /** The session is over. */
   end(reason: string): void {
-    for (const config of this.#fetches.keys()) this.#fail(config, "unavailable", reason);
+    // the last first, so that none gets its turn
+    for (const config of [...this.#fetches.keys()].toReversed()) this.#fail(config, "unavailable", reason);
   }
 
   #giveUpLater(config: string): Timer {
@@ -72,8 +82,9 @@ export class ConfigFetcher {
     const fetch = this.#fetches.get(config);
     if (fetch === undefined) return;
     this.#fetches.delete(config);
-    fetch.timer.cancel();
+    fetch.timer?.cancel();
     fetch.reject(new DavitError(code, `fetch config ${short(config)}: ${why}`));
+    this.#beginNext();
   }
 }
 
