@@ -88,6 +88,7 @@ test("three lines get an HTTPS address, and the same file again changes nothing"
   const source = answering("`${request.url} as ${process.getuid()}`");
   expect(await deploy("hello", source)).toContain("https://hello.test/");
   for (const node of cluster.nodes) expect(await ask("hello", "/a", node)).toBe("200 https://hello.test/a as 65534");
+  await expect.soft(davit("service", "exec", "fn-hello_hello", "sh")).rejects.toThrow("a function has none");
   const again = ["function", "deploy", join(cwd, "hello.ts"), "--host", "hello.test"];
   expect(await cluster.coordinator.must(again, { cwd: "/" })).toContain("nothing to change");
   expect(await davit("function", "ls")).toMatch(/hello +1\/1 +1 +https:\/\/hello.test\//);

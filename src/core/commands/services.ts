@@ -1,6 +1,7 @@
 // Commands for one service: scale, update, roll back, remove. Each increments the service's index once, or changes nothing. Pure.
 
 import { DavitError } from "../model/errors.ts";
+import { isFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
@@ -296,6 +297,14 @@ function patched(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
       `cannot update ${spec.name}: it is ${spec.mode.kind}, so it has no number of replicas`,
     );
   }
+  if (isFunction(container) && (patch.image ?? patch.command) !== undefined)
+    throw new DavitError(
+      "conflict",
+      `cannot update ${spec.name}: it is a function, so it has no image and no command`,
+      {
+        wayOut: "change its source file, and run davit function deploy or davit deploy again",
+      },
+    );
   const changed = {
     ...container,
     ...(patch.image === undefined ? {} : { image: patch.image }),

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { updateService } from "../../../src/core/commands/services.ts";
 import { followRuntime } from "../../../src/core/commands/function-runtime.ts";
 import { FUNCTION_IMAGE } from "../../../src/core/model/function.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -51,6 +52,11 @@ test("functions, and no other services, are replaced once when the last node has
   expect(report(n2, "new")).toEqual(["service.restarted shop_api"]);
   world.run(12_000);
   expect(tasks().map(({ id }) => before.includes(id))).toEqual([false, false]);
+});
+
+test("the image of a function cannot be changed", () => {
+  const update = updateService({ ref: "shop_api", patch: { image: "web:v2" } });
+  expect(() => update(cluster().world.state, commandContext(2_000))).toThrow("it is a function");
 });
 
 test("a lost node does not delay the new runtime", () => {

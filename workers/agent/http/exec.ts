@@ -10,6 +10,7 @@ import {
 } from "../../../src/core/protocol/exec-frames.ts";
 import type { ExecRequest, ExecSession } from "../../../src/ports/container-engine.ts";
 import type { BulkContext } from "./context.ts";
+import { functionOf } from "./logs.ts";
 
 /** Runs until the command ends or the connection does. Throws before the upgrade when it cannot be started. */
 export async function serveExec(
@@ -31,6 +32,10 @@ export async function serveExec(
         wayOut: "see `davit service ps`",
       },
     );
+  if (functionOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))
+    throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
+      wayOut: "see davit function logs, or run the function on your machine with davit function dev",
+    });
   const send = (type: number, payload: Uint8Array): void => void socket.write(encodeExecFrame(type, payload));
   const early: [number, Uint8Array][] = [];
   let isUpgraded = false;

@@ -105,7 +105,8 @@ async function killedLine(
   ];
 }
 
-function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
+/** The task, if it is one of a function. */
+export function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
   return [...core.held.tasks.values()].find((work) => work.taskId === taskId && isFunction(work.container));
 }
 
