@@ -29,7 +29,11 @@ class Hosts {
 
   async copy(server = "echo"): Promise<void> {
     const from = { node: first, argv: ["ask"], head: Buffer.from("head ") };
-    await this.#pipe(from, { node: second, argv: [server] }).finally(() => this.clock.advance(0));
+    try {
+      await this.#pipe(from, { node: second, argv: [server] });
+    } finally {
+      await this.clock.advance(0);
+    }
   }
 
   async *#run(...[node, argv, input = [], signal]: Parameters<HostStream>): ReturnType<HostStream> {
