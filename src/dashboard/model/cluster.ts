@@ -52,7 +52,8 @@ function merged<Key extends string, View extends Readonly<Record<Key, string>>>(
 /** Each new attempt starts without a reason. The last one stays until the task is healthy, so that people can read it. */
 function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView {
   const isTrying = task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
-  if (before === undefined || !isTrying || task.reason !== "") return task;
+  const hasNews = task.reason !== "" && !task.reason.startsWith("waits until it listens");
+  if (before === undefined || before.reason === "" || !isTrying || hasNews) return task;
   const { reason, lastOutput } = before;
   return { ...task, reason, ...(lastOutput === undefined ? {} : { lastOutput }) };
 }

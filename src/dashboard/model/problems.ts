@@ -45,8 +45,6 @@ export function problemsOf(cluster: Cluster, nowMs: number): readonly Problem[] 
 function ofService(cluster: Cluster, { name, healthy, desired, problem }: ServiceView): Problem | undefined {
   if (problem === undefined) return undefined;
   const task = cluster.tasks.get(problem.taskId ?? "");
-  // its tasks were replaced elsewhere, and the node has a problem of its own
-  if (task?.unseenSince !== undefined && healthy >= desired) return undefined;
   const label = missingLabel(problem.reason)?.join("=");
   const advice =
     label !== undefined
@@ -63,7 +61,7 @@ function ofService(cluster: Cluster, { name, healthy, desired, problem }: Servic
   return {
     ...found,
     tone: "warn",
-    what: healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "cannot start new tasks",
+    what: healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "has a problem",
   };
 }
 

@@ -34,6 +34,7 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
     if (isPaused(rollout)) return ["warn", "update paused"];
     return ["busy", rollout.strategy === "rollback" ? "rolling back" : "updating"];
   }
+  if (service.problem !== undefined) return ["warn", "has a problem"];
   if (service.maintenance === true) return ["warn", "maintenance"];
   if (desired === 0) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
   if (healthy >= desired) return ["good", "healthy"];
