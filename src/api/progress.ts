@@ -263,9 +263,9 @@ function whatIsAwaited(world: World, { service, version, live, desired }: Counte
   const rollout = world.state.rollout.get(service.id);
   if (rollout?.state === "trial" && rollout.toVersion === service.version)
     return `${updated} new tasks are healthy beside the old ones`;
-  if (updated >= desired) return "all that is wanted is there; tasks that are not wanted any more stop";
+  if (updated >= desired) return "waiting for old tasks to stop";
   const isChange = live.some((task) => !isCurrent(world.state, service, version, task));
-  return `${updated} of ${desired} tasks are ${isChange ? "changed and healthy" : "healthy"}`;
+  return `${updated} of ${desired} tasks are ${isChange ? "updated" : "healthy"}`;
 }
 
 /** It usually takes less; a person wants no line about that. */

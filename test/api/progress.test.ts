@@ -126,7 +126,7 @@ test("a service is not done while a task that left the routes still runs", () =>
   expect(progressView(world.world(), "web", false)).toMatchObject({
     done: false,
     ok: true,
-    message: "all that is wanted is there; tasks that are not wanted any more stop",
+    message: "waiting for old tasks to stop",
   });
   world.run(20_000);
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });

@@ -249,7 +249,7 @@ describe("progress", () => {
     expect(got[0]?.[0]).toMatchObject({
       state: "converging",
       done: false,
-      message: expect.stringContaining("not wanted any more") as string,
+      message: expect.stringContaining("waiting for old tasks to stop") as string,
     });
     backend.run(20_000);
     expect(await ended).toBe("ended");

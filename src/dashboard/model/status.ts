@@ -16,7 +16,7 @@ export function taskStatus(task: TaskView): Status {
   if (state === "complete" || state === "shutdown") return ["quiet", state];
   if (task.unseenSince !== undefined) return ["warn", "unreachable"];
   if (task.desired !== "running" || task.reason.startsWith("stops once")) return ["quiet", "stopping"];
-  if (state === "ready") return ["busy", task.reason.endsWith("stops first") ? "waits for the old task" : "prepared"];
+  if (state === "ready") return ["busy", "prepared"];
   if (state !== "running") return [state === "pending" ? "warn" : "busy", state];
   if (healthy === undefined) return ["busy", "starting"];
   return healthy ? ["good", "healthy"] : ["bad", "unhealthy"];

@@ -7,7 +7,7 @@ import { byName, type Cluster } from "../model/cluster.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { isAdmin, useAnswer, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
-import { Badge, Failed, Heading, Link, Links, type PageProps, Waiting, When } from "./parts.tsx";
+import { actorName, Badge, Failed, Heading, Link, Links, type PageProps, Waiting, When } from "./parts.tsx";
 import { ask } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskLinks } from "./tasks.tsx";
@@ -155,7 +155,7 @@ export function Audit(): VNode {
           textOf={(entry) => Object.values(entry).join(" ")}
           columns={{
             Time: timeOf,
-            Who: ({ actor }) => actor,
+            Who: ({ actor }) => actorName(actor),
             Action: ({ action }) => action,
             Subject: ({ subject }) => subject,
             Message: ({ outcome, message, count = 1 }) => (

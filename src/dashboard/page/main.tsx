@@ -9,7 +9,7 @@ import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
 import { clusterStore, isAdmin, keepWatching, nowMs, troubleStore, usageStore, versionStore } from "./live.ts";
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
-import { Failed, href, lazy, Missing, type PageProps } from "./parts.tsx";
+import { actorName, Failed, href, lazy, Missing, type PageProps } from "./parts.tsx";
 import { Service } from "./service.tsx";
 import { logIn } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
@@ -73,7 +73,7 @@ function App(): VNode {
         </nav>
         {cluster && (
           <span class="dim end">
-            {caller?.name}: {caller?.role}
+            {actorName(caller?.name ?? "")}: {caller?.role}
             {caller?.stack && ` of ${caller.stack}`} · {trouble === undefined ? "live" : "not connected"}
           </span>
         )}

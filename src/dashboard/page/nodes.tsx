@@ -52,7 +52,7 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
         {count(node.tasks, "task")} · {node.address}
       </span>
       {node.presence === "ready" && unmeasured && <span class="dim">Not measured: {unmeasured.reason}</span>}
-      {used?.cpuCores !== undefined && gauge("CPU", used.cpuCores / used.cpus, count(used.cpus, "core"))}
+      {used?.cpuCores !== undefined && gauge("CPU", Math.min(1, used.cpuCores / used.cpus), count(used.cpus, "core"))}
       {used?.memoryBytes !== undefined &&
         gauge("Memory", used.memoryBytes / used.memoryTotalBytes, bytes(used.memoryTotalBytes))}
     </a>

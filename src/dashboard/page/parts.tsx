@@ -85,6 +85,11 @@ export function When({ at }: { readonly at: string | undefined }): VNode | null 
   );
 }
 
+/** The API calls whoever uses the coordinator's own socket "socket", and others by their token. */
+export function actorName(actor: string): string {
+  return actor === "socket" ? "owner (no token)" : actor;
+}
+
 /** 100 % is one core. */
 export function percent(fraction: number): string {
   return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))} %`;

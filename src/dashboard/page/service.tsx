@@ -15,7 +15,19 @@ import { mayChange, useAnswer } from "./live.ts";
 import { NodeButtons } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
 import { ServiceCards } from "./overview.tsx";
-import { Badge, Facts, Heading, href, Link, Missing, type PageProps, Tabs, Waiting, When } from "./parts.tsx";
+import {
+  actorName,
+  Badge,
+  Facts,
+  Heading,
+  href,
+  Link,
+  Missing,
+  type PageProps,
+  Tabs,
+  Waiting,
+  When,
+} from "./parts.tsx";
 import {
   changeCommand,
   changeEnvironment,
@@ -181,7 +193,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
         {stable && <Badge status={["good", "ran well"]} />}
         <span class="dim">
           <When at={createdAt} />
-          {by && ` by ${by}`}
+          {by && ` by ${actorName(by)}`}
         </span>
         <span class="end">
           {!isCurrent && mayChange(detail) && <ChangeButton change={rollBack(detail, version)} />}
@@ -193,7 +205,11 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
           : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
       </p>
       {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
-      {outcome && <p class="dim">Result: {outcomeOf(outcome)}</p>}
+      {outcome && (
+        <p class="dim">
+          Result: {outcome.state === "rolled_back" ? "a rollback returned to this version" : outcomeOf(outcome)}
+        </p>
+      )}
     </article>
   );
 }
