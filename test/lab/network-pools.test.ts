@@ -86,6 +86,7 @@ async function update(order: "start-first" | "stop-first") {
     direct.keepAsking(target, "kept", 1, PAUSE_MS);
     direct.keepAsking(target, "new", 1, PAUSE_MS);
     ingress.keepAsking({ ...target, port: 80 }, "new", 1, PAUSE_MS);
+    ingress.keepAsking({ ...target, port: 80 }, "kept", 1, PAUSE_MS);
   }
   const startMs = performance.now();
   const answered = ({ entries }: Ledger): boolean => entries.some(({ failure }) => failure === undefined);
@@ -99,11 +100,13 @@ async function update(order: "start-first" | "stop-first") {
     await Promise.all([direct.stop(), ingress.stop()]);
     pool.close();
   }
-  const lost = [...direct.failures, ...ingress.failures].filter(({ isFirst }) => isFirst);
+  // at a published port the application ends a kept connection itself, perhaps while a request is on its way
+  const cut = direct.failures.filter(({ isFirst }) => !isFirst);
+  const lost = [...direct.failures.filter(({ isFirst }) => isFirst), ...ingress.failures];
   const gaps = { direct: longestGapMs(direct.entries), ingress: longestGapMs(ingress.entries) };
   const requests = direct.entries.length + ingress.entries.length;
   process.stdout.write(
-    `${order}: ${requests} requests, ${lost.length} new connections failed; longest time without an answer ${(gaps.direct / 1_000).toFixed(1)} s directly, ${(gaps.ingress / 1_000).toFixed(1)} s through the ingress\n`,
+    `${order}: ${requests} requests, ${lost.length} failed, and ${cut.length} on kept connections to the port; longest time without an answer ${(gaps.direct / 1_000).toFixed(1)} s directly, ${(gaps.ingress / 1_000).toFixed(1)} s through the ingress\n`,
   );
   return { gaps, lost: lost.map((entry) => describeEntry(entry, startMs)) };
 }
@@ -120,7 +123,7 @@ test.each(rounds)(
 );
 
 test.each(rounds)(
-  "an update that starts the new task first loses no new connection (%i)",
+  "an update that starts the new task first loses no new connection, and no request through the ingress (%i)",
   async () => {
     expect((await update("start-first")).lost).toEqual([]);
   },
