@@ -122,6 +122,23 @@ describe("changes", () => {
     expect(lines.length).toBeGreaterThan(0);
   });
 
+  test("of the MTU do not set the tunnel's address again, which would drop its neighbours", () => {
+    const smaller = planned(meshOf(3), { ...underlay, linkMtu: 1_400 });
+    expect(changesTo(smaller, stateOf(planned())).ip).toEqual([
+      "link set davit-vx mtu 1270 up",
+      "link set davit-wg mtu 1320 up",
+    ]);
+  });
+
+  test("of the tunnel's address add its neighbours again, and delete none that the kernel has dropped", () => {
+    const tunnel = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
+    const lines = changesTo(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
+    expect(lines.filter((line) => /^(link|neigh) /.test(line))).toEqual([
+      "link set davit-vx address 02:64:76:00:00:01 mtu 1370 up",
+      "neigh replace 10.210.0.2 lladdr 02:64:76:00:00:02 dev davit-vx nud permanent",
+    ]);
+  });
+
   test("of encryption keep the tunnel and its address, so that its routes stay", () => {
     const off = planned(meshOf(3, { encryption: "off" }));
     const lines = changesTo(planned(), stateOf(off)).ip;

@@ -221,6 +221,9 @@ describe("a way that carries less than its links say", () => {
       expect(said.stdout).toContain("ip link set dev LINK mtu 1400");
       await Promise.all(["n1", "n2"].map((node) => lab.on(node, `ip link set dev ${link} mtu 1400`)));
       await waitUntil("the mesh has followed", 90_000, async () => (await check()).exitCode === 0);
+      // published ports reach the tasks of other nodes through these
+      for (const node of ["n1", "n2"])
+        expect((await lab.on(node, "ip neigh show dev davit-vx")).match(/PERMANENT/g), node).toHaveLength(2);
     } finally {
       await lab.on("n1", "nft delete table ip hole");
       await Promise.all(["n1", "n2"].map((node) => lab.on(node, `ip link set dev ${link} mtu ${before}`)));

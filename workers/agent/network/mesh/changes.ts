@@ -9,15 +9,15 @@ export type Changes = { readonly ip: readonly string[]; readonly bridge: readonl
 
 /** Links first, then what stands on them; what is to go goes before what replaces it comes. */
 export function changesTo(plan: MeshPlan, state: MeshState): Changes {
+  // setting a link's address makes the kernel drop its neighbours, also the permanent ones
+  const neighbours = state.tunnel?.address === plan.tunnel.address ? state.neighbours : new Set<string>();
   const ip = [
     ...tunnelChanges(plan, state.tunnel),
     ...meshChanges(plan, state.mesh),
     ...gone(plan.addresses, state.addresses).map((text) => `addr del ${onLink(text)}`),
     ...missing(plan.addresses, state.addresses).map((text) => `addr replace ${onLink(text)}`),
-    ...gone(plan.neighbours, state.neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
-    ...missing(plan.neighbours, state.neighbours).map(
-      (text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`,
-    ),
+    ...gone(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
+    ...missing(plan.neighbours, neighbours).map((text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`),
     ...missing(plan.routes, state.routes).map((text) => `route replace ${routeArguments(text)}`),
     ...gone(keptPlaces(plan.routes, state.routes), state.routes).map((text) => `route del ${routeArguments(text)}`),
     ...missing(plan.rules, state.rules).map((text) => `rule add ${text}`),
@@ -84,7 +84,8 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
       `link set ${TUNNEL_LINK} addrgenmode none`,
       set,
     ];
-  return state.isUp && state.mtu === tunnel.mtu && state.address === tunnel.address ? [] : [set];
+  if (state.address !== tunnel.address) return [set];
+  return state.isUp && state.mtu === tunnel.mtu ? [] : [`link set ${TUNNEL_LINK} mtu ${tunnel.mtu} up`];
 }
 
 /** The link itself comes and goes with its unit: made by the kernel where it can, else by a program. */
