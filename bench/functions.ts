@@ -17,6 +17,8 @@ const WAIT_MS = 60_000;
 const LOOK_MS = 20;
 /** For the hosts to finish what the last step began. */
 const REST_MS = 1_500;
+/** The network of tasks, and the default bridge, where the engine sets up no resolver in the container. */
+const FLOOR_NETWORKS = ["davit0", "bridge"];
 
 type Wanted = { readonly version: number; readonly replicas: number; readonly sleeps: boolean };
 type Subject = {
@@ -137,28 +139,33 @@ async function timeChange(subject: Subject, wanted: Wanted): Promise<number> {
 async function measureSleep({ lab }: Cluster, pair: Pair, image: string, runs: number): Promise<readonly Row[]> {
   const engine = await DirectEngine.open(lab, "n1");
   for (const subject of pair) await subject.deploy({ version: 0, replicas: 1, sleeps: true });
-  const times: number[][] = [[], [], []];
+  const times: number[][] = [[], [], [], []];
   let asleep: readonly number[] = [];
   for (let run = 0; run < runs; run++) {
     for (const { stack } of pair) await stack.untilRunning("web", 0, WAIT_MS);
     await Bun.sleep(REST_MS);
     asleep = await Promise.all(pair.map(memoryMib));
-    const steps = [...pair.map((subject) => () => call(subject, "n1")), () => engine.run("floor", image, "bridge")];
+    const steps = [
+      ...pair.map((subject) => () => call(subject, "n1")),
+      ...FLOOR_NETWORKS.map((network) => () => engine.run(`floor-${network}`, image, network)),
+    ];
     for (const [at, step] of steps.entries()) {
       const startMs = performance.now();
       await step();
       times[at]?.push(performance.now() - startMs);
       await Bun.sleep(REST_MS);
     }
-    await engine.remove("floor");
+    for (const network of FLOOR_NETWORKS) await engine.remove(`floor-${network}`);
   }
   const awake = await Promise.all(pair.map(memoryMib));
-  const [ours = Number.NaN, theirs = Number.NaN, floor = Number.NaN] = times.map((each) => Math.round(median(each)));
+  const [ours = Number.NaN, theirs = Number.NaN, floor = Number.NaN, onDefault] = times.map((each) =>
+    Math.round(median(each)),
+  );
   return [
     {
       what: "first answer of a function that was asleep",
       davit: `${ours} ms (+ ${ours - floor} ms)`,
-      floor: `${floor} ms for the engine to start a container; ${theirs} ms for the sleeping container's answer`,
+      floor: `${floor} ms for the engine to start a container (${onDefault} ms on its default bridge); ${theirs} ms for the sleeping container's answer`,
       target: `≤ the engine's own start + ${MAX_MORE_MS} ms`,
       holds: ours - floor <= MAX_MORE_MS,
     },
