@@ -60,11 +60,21 @@ describe("connections", () => {
       `tcp      6 ${leftS} ${state} src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const openWith = (line: string): Promise<number> =>
       new Conntrack(fakeProgram({}, [line]).run).openTo("10.210.1.10");
-    // the program is asked once for each of three states
-    expect(await openWith(attempt("SYN_SENT", 112))).toBe(1 + 3);
-    expect(await openWith(attempt("SYN_RECV", 52))).toBe(1 + 3);
+    expect(await openWith(attempt("SYN_SENT", 112))).toBe(2);
+    expect(await openWith(attempt("SYN_RECV", 52))).toBe(2);
     expect(await openWith(attempt("SYN_SENT", 110))).toBe(1);
     expect(await openWith(attempt("SYN_RECV", 50))).toBe(1);
+  });
+
+  test("are not missed when they become established while they are counted", async () => {
+    const states = ["SYN_RECV"];
+    const run: HostCommand = (argv) => {
+      const state = states.shift() ?? "ESTABLISHED";
+      const line = LISTING.split("\n")[0]?.replace("ESTABLISHED", state) ?? "";
+      const isListed = !argv.includes("--state") || argv.includes(state);
+      return Promise.resolve({ exitCode: 0, stdout: isListed ? line : "", stderr: "" });
+    };
+    expect(await new Conntrack(run).openTo("10.210.1.10")).toBe(1);
   });
 
   test("by UDP that were led to an endpoint that no door leads to are stray, others are not", () => {

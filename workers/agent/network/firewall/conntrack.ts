@@ -98,14 +98,11 @@ export class Conntrack implements ConnectionCounter {
    * connection is lost, and the client sends the next some seconds later, to the same endpoint.
    */
   async openTo(address: string): Promise<number> {
-    let count = 0;
-    for (const state of ["ESTABLISHED", "SYN_SENT", "SYN_RECV"]) {
-      const argv = ["conntrack", "-L", "-p", "tcp", "--state", state, "--reply-src", address];
-      const output = await mustRun(this.#run, `count connections to ${address}`, argv);
-      const open = parseConnections(output).filter((each) => each.state === "ESTABLISHED" || each.isBeingMade);
-      count += open.filter(({ from }) => from !== address).length;
-    }
-    return count;
+    // one look for all states: between two looks an attempt could become a connection, and be missed by both
+    const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
+    const output = await mustRun(this.#run, `count connections to ${address}`, argv);
+    const open = parseConnections(output).filter((each) => each.state === "ESTABLISHED" || each.isBeingMade);
+    return open.filter(({ from }) => from !== address).length;
   }
 
   /**
