@@ -72,25 +72,21 @@ export class DirectEngine {
   }
 }
 
-/** How many containers with a label run on these engines. */
-async function countRunning(engines: readonly DirectEngine[], label: string): Promise<number> {
-  const lists = await Promise.all(engines.map((engine) => engine.running(label)));
-  return lists.reduce((sum, list) => sum + list.length, 0);
-}
-
-/** Milliseconds until exactly `count` containers with a label run. */
+/** Milliseconds until exactly `count` containers with a label run, and none of those that are to be `replaced`. */
 export async function untilRunning(
   engines: readonly DirectEngine[],
   label: string,
   count: number,
   timeoutMs = 60_000,
+  replaced: ReadonlySet<string> = new Set(),
 ): Promise<number> {
   const started = performance.now();
-  while ((await countRunning(engines, label)) !== count) {
+  for (;;) {
+    const ids = (await Promise.all(engines.map((engine) => engine.running(label)))).flat();
+    if (ids.length === count && !ids.some((id) => replaced.has(id))) return performance.now() - started;
     if (performance.now() - started > timeoutMs) throw new Error(`${count} containers with ${label} do not run`);
     await Bun.sleep(LOOK_MS);
   }
-  return performance.now() - started;
 }
 
 export type Containers = {

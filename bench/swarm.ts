@@ -130,10 +130,7 @@ function update(order: Order, maxRatio: number, image: (tag: Tag) => string): Me
       const before = new Set((await Promise.all(engines.map((engine) => engine.running(contender.label)))).flat());
       const started = performance.now();
       await contender.update("v2", order);
-      await waitUntil(`${UPDATED} new tasks run, and no old one`, PATIENCE_MS, async () => {
-        const now = (await Promise.all(engines.map((engine) => engine.running(contender.label)))).flat();
-        return now.length === UPDATED && now.every((id) => !before.has(id));
-      });
+      await untilRunning(engines, contender.label, UPDATED, PATIENCE_MS, before);
       const tookMs = performance.now() - started;
       await remove(contender, engines);
       return tookMs;
