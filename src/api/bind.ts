@@ -156,8 +156,9 @@ export function mutate<Result>(
   actor: Actor,
   action: string,
   command: Command<Result>,
+  subject?: string,
 ): Promise<Mutated<Result>> {
-  return parts.backend.mutate(withAudit(actor.name, action, command));
+  return parts.backend.mutate(withAudit(actor.name, action, command, subject));
 }
 
 /** Notes in the audit trail what changed no record by itself. */

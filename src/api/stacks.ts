@@ -52,13 +52,13 @@ export function stackHandlers(parts: Parts): Handlers<typeof contract> {
         const { index: _after, ...planned } = backend.dryRun(command);
         return { ...planned, ...maybe("index", indexOf(name)), revision: backend.revision(), dryRun: true };
       }
-      const { result, revision } = await mutate(parts, actor, "stack.deploy", command);
+      const { result, revision } = await mutate(parts, actor, "stack.deploy", command, name);
       return { ...result, revision, dryRun: false };
     },
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
       requireStack(parts, actor, "stack.remove", name);
       const command = onStack(name, ifMatch, removeStack({ name, volumes: query.volumes ?? false }));
-      const { result, revision } = await mutate(parts, actor, "stack.remove", command);
+      const { result, revision } = await mutate(parts, actor, "stack.remove", command, name);
       return { ...result, revision, dryRun: false };
     },
   };

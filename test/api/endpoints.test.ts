@@ -46,7 +46,9 @@ describe("stacks and services", () => {
     expect(backend.history.map((event) => event.type)).toEqual(dry.steps.map((step) => step.eventType));
     const again = await deploy(client, SHOP);
     expect(again.revision).toBe(1);
-    expect(backend.entries).toMatchObject([{ actor: "socket", action: "stack.deploy", outcome: "ok" }]);
+    expect(backend.entries).toMatchObject([
+      { actor: "socket", action: "stack.deploy", subject: "shop", outcome: "ok" },
+    ]);
   });
 
   test("two deploys at once are two deploys in a row, and none is lost", async () => {

@@ -57,14 +57,19 @@ function cut(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length)}…` : text;
 }
 
-/** Adds an audit entry to a command that changes something. */
-export function withAudit<Result>(actor: string, action: string, command: Command<Result>): Command<Result> {
+/** Adds an audit entry to a command that changes something. Without `subject` it names that of the first event. */
+export function withAudit<Result>(
+  actor: string,
+  action: string,
+  command: Command<Result>,
+  subject?: string,
+): Command<Result> {
   return (state, context) => {
     const outcome = command(state, { ...context, actor });
     if (outcome.changes.length === 0) return outcome;
     const [first] = outcome.events;
     const message = outcome.events.map((event) => event.message).join("; ");
-    const entry = auditEntry({ actor, action, subject: first?.subject.name ?? "", outcome: "ok", message });
+    const entry = auditEntry({ actor, action, subject: subject ?? first?.subject.name ?? "", outcome: "ok", message });
     return { ...outcome, audit: [...outcome.audit, entry] };
   };
 }
