@@ -129,9 +129,7 @@ function Head({ cluster, service }: ServiceProps): VNode {
 }
 
 function outcomeOf({ state, message }: { readonly state: string; readonly message: string }): string {
-  return state === "watching"
-    ? `done; ${message}`
-    : message.replace(/^rolled back to version \d+: (?=rolled back)/, "");
+  return state === "watching" ? `done; ${message}` : message;
 }
 
 function TasksAndGraphs({ cluster, service }: ServiceProps): VNode {

@@ -146,7 +146,7 @@ function converge(
   const failures = failed.length === 0 ? "" : notHealthy(failed.length, failed.length + done.length);
   const ended = failures === "" ? rollout : { ...rollout, unhealthy: failed.length };
   if (rollout.state === "rolling_back") {
-    const message = `rolled back to version ${rollout.toVersion}: ${service.changeReason}`;
+    const message = `rolled back to version ${rollout.toVersion}: ${service.changeReason.replace(/^rolled back /, "")}`;
     complete(builder, snapshot, ended, "rolled_back", failures === "" ? message : `${message}; ${failures}`);
     return;
   }
