@@ -25,7 +25,7 @@ import { bodyOf, CALL_TIMEOUT_MS, EngineHttp } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
 import { pullFaultOf } from "./pull-faults.ts";
-import { LogFrameDecoder, readJsonLines } from "./streams.ts";
+import { checkProgress, LogFrameDecoder, readJsonLines } from "./streams.ts";
 import {
   type EventJson,
   type ImageJson,
@@ -51,13 +51,6 @@ const PULL_SILENCE_MS = 120_000;
 
 /** What changes a container's state. Not exec's events: a node with many command probes would hear little else. */
 const EVENTS = ["create", "start", "kill", "die", "pause", "unpause", "destroy", "health_status"];
-
-/** One line of a pull's progress. `error` is the older name of what `errorDetail` says. */
-type PullLine = {
-  readonly status?: string;
-  readonly error?: string;
-  readonly errorDetail?: { readonly message?: string };
-};
 
 export class DockerEngine implements ContainerEngine, ImageArchives {
   readonly #http: EngineHttp;
@@ -236,9 +229,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       for await (const line of readJsonLines(bodyOf(response, call))) {
         clearTimeout(timer);
         timer = setTimeout(giveUp, PULL_SILENCE_MS);
-        const { error, errorDetail, status } = line as PullLine;
-        const said = errorDetail?.message ?? error;
-        if (said !== undefined) throw new EngineError(pullFaultOf(said), `${what}: ${said.trim()}`);
+        const status = checkProgress(line, what, pullFaultOf);
         if (status !== undefined) onProgress(status);
       }
     } catch (error) {

@@ -13,7 +13,7 @@ import type { HostCommand } from "../network/run-command.ts";
 import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
-import { readJsonLines } from "./streams.ts";
+import { checkProgress, readJsonLines } from "./streams.ts";
 
 const RUNTIME = "/davit";
 const IMAGE_FILES = {
@@ -50,10 +50,8 @@ export class FunctionEngine extends DockerEngine {
     } as const;
     // the engine may have been upgraded since the last time
     await this.#http.negotiate();
-    for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call))) {
-      const { errorDetail } = line as { readonly errorDetail?: { readonly message: string } };
-      if (errorDetail !== undefined) throw new EngineError("failed", `${call.what}: ${errorDetail.message}`);
-    }
+    for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call)))
+      checkProgress(line, call.what);
   }
 
   override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {

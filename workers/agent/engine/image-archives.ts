@@ -3,16 +3,10 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { bodyOf, type EngineHttp } from "./http-client.ts";
-import { readJsonLines } from "./streams.ts";
+import { checkProgress, readJsonLines } from "./streams.ts";
 
 /** From the archive's last byte until the engine has unpacked it: tens of GiB on a slow disk. */
 const UNPACK_MS = 1_800_000;
-
-type LoadLine = {
-  readonly stream?: string;
-  readonly error?: string;
-  readonly errorDetail?: { readonly message?: string };
-};
 
 export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Array>): Promise<void> {
   const what = "load the image";
@@ -37,13 +31,8 @@ export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Ar
       signal: givenUp.signal,
       what,
     } as const;
-    for await (const line of readJsonLines(bodyOf(await http.open("/images/load", call), call))) {
-      const { stream, error, errorDetail } = line as LoadLine;
-      // containerd's store tells of a failed unpacking in an ordinary line
-      const said =
-        errorDetail?.message ?? error ?? (stream?.startsWith("Error unpacking") === true ? stream : undefined);
-      if (said !== undefined) throw new EngineError("failed", `${what}: ${said.trim()}`);
-    }
+    for await (const line of readJsonLines(bodyOf(await http.open("/images/load", call), call)))
+      checkProgress(line, what);
   } catch (error) {
     throw givenUp.signal.aborted ? (givenUp.signal.reason as Error) : error;
   } finally {

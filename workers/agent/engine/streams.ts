@@ -1,7 +1,7 @@
 // The two formats in which the engine streams. Events and progress of pulls are JSON texts, one per line. Logs and exec of a container without
 // a terminal are frames: [1 byte stream][3 bytes 0][4 bytes length, big endian][payload]. With a terminal the bytes come raw, as stdout.
 
-import { EngineError, type LogChunk } from "../../../src/ports/container-engine.ts";
+import { EngineError, type EngineFault, type LogChunk } from "../../../src/ports/container-engine.ts";
 
 const HEADER_BYTES = 8;
 /** A stream of the engine's own: why it cannot give the rest, such as logs that are damaged. */
@@ -58,4 +58,25 @@ export async function* readJsonLines(body: AsyncIterable<Uint8Array>): AsyncGene
     if (rest.length > MAX_LINE_CHARS) throw new RangeError("a line of the engine's stream is too long");
   }
   if (rest.trim() !== "") yield JSON.parse(rest);
+}
+
+/** `error` is the older name of what `errorDetail` says. */
+type ProgressLine = {
+  readonly status?: string;
+  readonly stream?: string;
+  readonly error?: string;
+  readonly errorDetail?: { readonly message?: string };
+};
+
+/** The status in a line of a pull, an import or a load. Throws if the line tells of a failure: the HTTP status was 200 all the same. */
+export function checkProgress(
+  line: unknown,
+  what: string,
+  faultOf: (message: string) => EngineFault = () => "failed",
+): string | undefined {
+  const { status, stream, error, errorDetail } = line as ProgressLine;
+  // containerd's store tells of a failed unpacking in an ordinary line
+  const said = errorDetail?.message ?? error ?? (stream?.startsWith("Error unpacking") === true ? stream : undefined);
+  if (said !== undefined) throw new EngineError(faultOf(said), `${what}: ${said.trim()}`);
+  return status;
 }
