@@ -3,6 +3,7 @@
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { isFunction } from "../../../src/core/model/function.ts";
+import { asId } from "../../../src/core/model/ids.ts";
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { exitReason } from "../plan/reasons.ts";
@@ -107,7 +108,8 @@ async function killedLine(
 
 /** The task, if it is one of a function. */
 export function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
-  return [...core.held.tasks.values()].find((work) => work.taskId === taskId && isFunction(work.container));
+  const work = core.held.tasks.get(asId<"task">(taskId ?? ""));
+  return work !== undefined && isFunction(work.container) ? work : undefined;
 }
 
 async function write(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {
