@@ -1,0 +1,79 @@
+// What the ingress assumes about HAProxy, tried with the versions of Debian 12 and 13. The task is a server of this test, which sees each connection.
+
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { planSweep, planWithdrawal } from "../../../workers/agent/network/ingress/plan-servers.ts";
+import { PLAIN, renderBackendBody, renderServers } from "../../../workers/agent/network/ingress/render-backend.ts";
+import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/running.ts";
+import { cleanLab, waitUntil } from "../cluster.ts";
+import { testLab } from "../lab.ts";
+
+const ADMIN_PORT = 9_999;
+const ANSWER = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+const lab = testLab();
+
+beforeAll(async () => {
+  await cleanLab(lab);
+  await lab.up(2, "ready", 1);
+});
+afterAll(() => lab.down());
+
+/** Starts a task, and a proxy for it that never closes an idle connection by itself. */
+async function start(host: string, onRequest: (socket: Socket) => void) {
+  const task = createServer((socket) => socket.on("data", () => onRequest(socket)).on("error", () => socket.destroy()));
+  await once(task.listen(0, lab.gateway), "listening");
+  const { port } = task.address() as AddressInfo;
+  const config = [
+    `global\nstats socket ipv4@:${ADMIN_PORT} level admin`,
+    "defaults\nmode http\nretries 0\ntimeout connect 10s\ntimeout client 60s\ndefault-server pool-purge-delay 1h",
+    "frontend http\nbind :80\ndefault_backend b1",
+    "backend b1",
+    ...renderBackendBody(PLAIN, String),
+    ...renderServers([{ address: lab.gateway, port, weight: 1 }], 1),
+  ];
+  await lab.on(host, `cat >/root/proxy.cfg <<'END'\n${config.join("\n")}\nEND`);
+  await lab.on(host, "systemd-run --collect --unit proxy -p Type=notify haproxy -Ws -f /root/proxy.cfg");
+  onTestFinished(async () => {
+    await lab.on(host, "systemctl stop proxy");
+    task.close();
+  });
+  return { task, port };
+}
+
+describe.each(["n1", "n2"])("the HAProxy of %s", (host) => {
+  function ask(command: string): Promise<string> {
+    const socket = connect(ADMIN_PORT, lab.ip(host));
+    socket.write(`${command}\n`);
+    return text(socket);
+  }
+  const status = async () => (await fetch(`http://${lab.ip(host)}/`, { keepalive: false })).status;
+  const servers = async () => parseServers(await ask("show servers state"));
+  const sweep = async () => planSweep(await servers(), parseConnections(await ask("show servers conn")));
+
+  test("finishes a request to a task that left, and is then made to close the connection", async () => {
+    const { promise: asked, resolve } = Promise.withResolvers<Socket>();
+    await start(host, resolve);
+    const answered = status();
+    const connection = await asked;
+    for (const command of planWithdrawal(await servers(), new Set())) await ask(command);
+    expect(await sweep()).toEqual({ commands: [], isOver: false });
+    connection.write(ANSWER);
+    expect(await answered).toBe(200);
+    await waitUntil("the connection is closed", 20_000, async () => {
+      const { commands, isOver } = await sweep();
+      for (const command of commands) await ask(command);
+      return isOver && connection.destroyed;
+    });
+  });
+
+  test("keeps a task that refused a hundred connections, and sends it the next request", async () => {
+    const { task, port } = await start(host, (socket) => socket.end(ANSWER));
+    await waitUntil("the first check has passed", 20_000, async () => (await ask("show stat")).includes("L4OK"));
+    await once(task.close(), "close");
+    expect(new Set(await Promise.all(Array.from({ length: 100 }, status)))).toEqual(new Set([503]));
+    await once(task.listen(port, lab.gateway), "listening");
+    expect(await status()).toBe(200);
+  });
+});
