@@ -13,6 +13,8 @@ import { noteTime } from "../run-command.ts";
 
 const lab = testLab();
 const NODES = ["n2", "n3"] as const;
+const DATA = "/var/lib/davit-coordinator";
+const START = "{ systemctl reset-failed davit; systemctl restart davit; }";
 let recoveryKey = "";
 
 /** A command on the coordinator's machine, as root. */
@@ -51,7 +53,11 @@ async function containers(): Promise<readonly string[]> {
   return lists.flatMap((list) => list.split("\n")).sort();
 }
 
-async function untilReady(nodes: () => Promise<readonly NodeView[]>): Promise<void> {
+async function nodesOfFirst(): Promise<readonly NodeView[]> {
+  return JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[];
+}
+
+async function untilReady(nodes = nodesOfFirst): Promise<void> {
   await waitUntil(
     "all nodes are connected",
     60_000,
@@ -65,8 +71,8 @@ test("a service is restored from a file on a new machine, and takes over what wa
   await onFirst("davit backup /root/davit.tar.gz");
   await deploy("shop", 3);
   await deploy("late", 1);
-  await onFirst("systemctl reset-failed davit; systemctl restart davit");
-  await untilReady(async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[]);
+  await onFirst(START);
+  await untilReady();
   const before = await containers();
   expect(before).toHaveLength(4);
   // what a new machine has after the installation
@@ -94,32 +100,61 @@ test("a restore that is killed at any point is finished by the next one, and no 
   for (const seconds of [0.3, 0.6, 0.9, 1.2, 1.6, 2])
     await lab.shell("n1", `timeout -s KILL ${seconds} ${restore} 2>&1`);
   await onFirst(restore);
-  await untilReady(async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[]);
+  await untilReady();
   await deploy("late", 1);
   expect(await containers()).toEqual(before);
 });
 
+/** Starts the coordinator with data from before its last start, which the nodes refuse. */
+async function setBack(): Promise<void> {
+  await onFirst(`systemctl stop davit && cp -a ${DATA} /root/snapshot && ${START}`);
+  await untilReady();
+  await onFirst(`systemctl stop davit && rm -r ${DATA} && mv /root/snapshot ${DATA}`);
+  await startRefused();
+}
+
+async function startRefused(): Promise<void> {
+  const refusals = async () => (await onFirst("journalctl -u davit")).split("refuses this coordinator").length;
+  const before = await refusals();
+  await onFirst(START);
+  await waitUntil("it is refused", 30_000, async () => (await refusals()) > before);
+}
+
 test("a coordinator that was set back to a snapshot is refused by the nodes, until davit restore makes them accept it", async () => {
   const before = await containers();
-  const nodes = async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[];
-  const data = "/var/lib/davit-coordinator";
-  await onFirst(
-    `systemctl stop davit && cp -a ${data} /root/snapshot && { systemctl reset-failed davit; systemctl start davit; }`,
-  );
-  await untilReady(nodes);
-  await onFirst(
-    `systemctl stop davit && rm -r ${data} && mv /root/snapshot ${data} && { systemctl reset-failed davit; systemctl start davit; }`,
-  );
-  await waitUntil("it is refused", 30_000, async () =>
-    (await onFirst("journalctl -u davit -n 50")).includes("refuses this coordinator"),
-  );
+  await setBack();
   await onFirst("davit restore --yes");
-  await untilReady(nodes);
+  await untilReady();
+  expect(await containers()).toEqual(before);
+});
+
+test("nodes also accept such a coordinator after epoch.json is removed by hand, and take new work from it", async () => {
+  const before = await containers();
+  await setBack();
+  await onFirst("systemctl stop davit");
+  for (const node of NODES) await lab.on(node, "rm /var/lib/davit/epoch.json && systemctl restart davit-agent");
+  await onFirst(START);
+  await untilReady();
+  expect(await containers()).toEqual(before);
+  await deploy("more", 2);
+  await onFirst("davit stack rm more");
+  expect(await containers()).toEqual(before);
+});
+
+test("a coordinator whose write-ahead log is lost starts only with --accept-lost-changes", async () => {
+  const before = await containers();
+  await onFirst("davit node pause n2 && davit node activate n2");
+  await onFirst(`systemctl kill -s KILL davit; systemctl stop davit; rm ${DATA}/davit.db-wal`);
+  const up = `davit up --data-dir ${DATA}`;
+  expect((await lab.shell("n1", up)).stderr).toContain("start once with --accept-lost-changes");
+  await onFirst(`systemd-run --unit once ${up} --accept-lost-changes`);
+  await untilReady();
+  await onFirst(`systemctl stop once && ${START}`);
+  await untilReady();
   expect(await containers()).toEqual(before);
 });
 
 test("a node with the agent of the first release is taken over as well, with the user's SSH key", async () => {
-  const nodes = async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[];
   const runAgent = async (binary: string): Promise<void> => {
     await lab.on("n3", "systemctl stop davit-agent");
     await lab.copy(binary, "n3", AGENT_BINARY);
@@ -127,14 +162,14 @@ test("a node with the agent of the first release is taken over as well, with the
   };
   const before = await containers();
   await runAgent(await buildOldVersion());
-  await onFirst("systemctl reset-failed davit; systemctl restart davit");
-  await untilReady(nodes);
+  await onFirst(START);
+  await untilReady();
   const said = await onFirst("davit restore /root/davit.tar.gz --yes --force");
   expect(said).not.toContain("did not answer");
-  await untilReady(nodes);
+  await untilReady();
   expect(await containers()).toEqual(before);
   await runAgent(BINARY);
-  await untilReady(nodes);
+  await untilReady();
   expect(await containers()).toEqual(before);
 });
 
@@ -145,7 +180,7 @@ test("a new installation becomes the lost service from the copy on a node", asyn
   await onFirst("systemctl reset-failed davit; systemctl stop davit && rm -r /var/lib/davit-coordinator");
   await onFirst(`/root/davit install && ssh -o StrictHostKeyChecking=accept-new ${node} true`);
   await onFirst(`DAVIT_RECOVERY_KEY=${recoveryKey} davit restore --from ${node} --yes`);
-  await untilReady(async () => JSON.parse(await onFirst("davit node ls --json")) as readonly NodeView[]);
+  await untilReady();
   expect(await containers()).toEqual(before);
 });
 
@@ -181,10 +216,7 @@ test("a lost coordinator is rebuilt from the copy on a node, and the old one con
     await waitUntil("both nodes have a copy of the new coordinator", 60_000, async () =>
       (await coordinator.get<RecoveryView>("/v1/recovery")).copies.every(({ at }) => at !== undefined),
     );
-    await onFirst("systemctl reset-failed davit; systemctl start davit");
-    await waitUntil("the old one is refused", 30_000, async () =>
-      (await onFirst("journalctl -u davit -n 50")).includes("refuses this coordinator"),
-    );
+    await startRefused();
     await onFirst("systemctl stop davit");
     await untilReady(() => coordinator.get<readonly NodeView[]>("/v1/nodes"));
     expect(await containers()).toEqual(before);

@@ -1,5 +1,6 @@
 // Backups of volumes on real hosts, with the distribution's restic: to another node, back from there, and with the coordinator killed in between.
 
+import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
 import { quoteArgv } from "../../../src/ssh/quote.ts";
@@ -7,6 +8,7 @@ import { backupArgv, restoreArgv, resultFile } from "../../../src/ssh/restic-scr
 import { killedAt } from "../../ssh/script-host.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
+import { pushPostgres } from "../postgres-image.ts";
 import { LabStack } from "../stack.ts";
 
 const lab = testLab();
@@ -106,6 +108,26 @@ test("a volume without backups in its Compose file is backed up by command, and 
   expect(await lab.on(home, "cat /tmp/data/_data/file")).toBe("second");
   await shop.remove();
 }, 400_000);
+
+test("the manual's Compose file and commands bring back the rows that a PostgreSQL database has lost", async () => {
+  const { coordinator } = cluster;
+  const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");
+  const blockAfter = (text: string): string => manual.split(`${text}\n\n`)[1]?.split("\n\n")[0] ?? expect.fail(text);
+  const stdin = blockAfter("## In the Compose file").replace(/postgres:\d+/, await pushPostgres(lab));
+  await coordinator.must(["deploy", "-f", "-", "--name", "shop"], { stdin, env: { DB_PASSWORD: "for-the-database" } });
+  const sql = (query: string): Promise<string> =>
+    coordinator.must(["service", "exec", "shop_db", "--", "psql", "-U", "postgres", "-Atc", query, "app"]);
+  await sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
+  await coordinator.must(["volume", "backup", "shop_dumps"]);
+  expect(await sql("DELETE FROM orders WHERE id > 10")).toBe("DELETE 990");
+  await coordinator.must(["service", "exec", "shop_db", "--", "rm", "/dumps/app.sql"]);
+  for (const line of blockAfter("To load the dump again:").split("\n")) {
+    const words = line.trim().split(" ").slice(1);
+    await coordinator.must(words.includes("restore") ? [...words, "--yes"] : words);
+  }
+  expect(await sql("SELECT count(*) FROM orders")).toBe("1000");
+  await coordinator.must(["stack", "rm", "shop", "--volumes"]);
+}, 600_000);
 
 test("nodes that cannot log in to each other make backups and moves through the coordinator", async () => {
   const { coordinator } = cluster;
