@@ -188,6 +188,19 @@ describe("routes on a node", () => {
     expect(part.applied.at(-1)).toEqual(["web"]);
   });
 
+  test("that a task waited for are not named any more when it starts", async () => {
+    const part = new NotingPart("firewall");
+    const { world, side } = await begun([part]);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    part.hold = promise;
+    world.engine.startContainer = () => world.clock.sleep(1_000);
+    await connect(world, side);
+    expect(world.status(1)?.reason).toContain("waits for its network");
+    resolve();
+    await world.clock.advance(50);
+    expect(world.status(1)).toMatchObject({ state: "starting", reason: "" });
+  });
+
   test("that do not list a task hold it up", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     side.routes = routesOf({ mesh: MESH });

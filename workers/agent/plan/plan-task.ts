@@ -192,7 +192,9 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
         return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
       // it may have been prepared before a reboot, which is no reason for what becomes of it now
       const inThisBoot = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
-      const starting = advance(inThisBoot, "starting", input.nowMs, { containerId: container.id });
+      // what it waited for is there now; a later attempt goes on saying why the last one ended
+      const waitIsOver = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
+      const starting = advance(inThisBoot, "starting", input.nowMs, { containerId: container.id, ...waitIsOver });
       return {
         run: starting,
         operations: [start(taskId, container, run.status.state === "starting")],
