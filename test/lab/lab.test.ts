@@ -1,6 +1,7 @@
 // The lab itself: what every other lab test takes for granted.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 
 const lab = testLab();
@@ -19,6 +20,12 @@ async function reaches(host: string, address: string): Promise<boolean> {
 }
 
 test("a ready host has systemd as its first process and an engine that answers", async () => {
+  // a host is up when sshd answers, which may be before Docker does
+  await waitUntil(
+    "Docker has started",
+    60_000,
+    async () => (await lab.shell("n1", "systemctl is-active docker")).exitCode === 0,
+  );
   expect(await lab.on("n1", "cat /proc/1/comm; systemctl is-active docker ssh")).toBe("systemd\nactive\nactive");
   expect(await lab.containers("n1", "davit.service", true)).toEqual([]);
 });
