@@ -137,3 +137,14 @@ test("a service with build and no image needs --build once, which builds for the
     `build --tag shop_web:latest --platform linux/amd64 ${cwd}\nsave -- shop_web:latest\n`,
   );
 });
+
+test("an image is removed right after its stack, while nodes still have its containers", async () => {
+  const { push, run, deployed, backend, client } = await user();
+  await push(version("a"));
+  await deployed("shop", "app:1");
+  backend.run(5_000);
+  await run(["stack", "rm", "shop", "--detach"]);
+  expect(backend.model.state.serviceVersion.size).toBe(1);
+  expect((await run(["image", "rm", "app:1"])).stdout).toBe("app:1 removed\n");
+  expect(await client("GET /v1/images")).toEqual([]);
+});

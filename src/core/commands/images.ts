@@ -103,7 +103,9 @@ export function collectImages(state: State, nowMs: number): CommandOutcome<void>
 /** By reference, the names of the services that have it in a kept version. */
 export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string>> {
   const users = new Map<string, Set<string>>();
-  for (const { spec } of state.serviceVersion.values()) {
+  for (const { serviceId, spec } of state.serviceVersion.values()) {
+    // the versions of a removed service stay until its last container is gone, but start no task
+    if (!state.service.has(serviceId)) continue;
     const { image } = spec.template.container;
     if (isClusterImage(image)) users.set(image, (users.get(image) ?? new Set<string>()).add(spec.name));
   }
