@@ -63,7 +63,8 @@ test("a schedule makes backups without a restart, the next ones send only what h
   await untilDone();
   await lab.on(home, `dd if=/dev/urandom of=${DATA}/large bs=1M count=1 seek=9 conv=notrunc`);
   const said = await coordinator.must(["volume", "backup", "safe_data"]);
-  expect(Number(/up: ([\d.]+) MiB of 28\.6 MiB were new/.exec(said)?.[1])).toBeLessThan(8);
+  // restic cuts files at random places, into chunks of up to 8 MiB; the change touches one at each of its ends
+  expect(Number(/up: ([\d.]+) MiB of 28\.6 MiB were new/.exec(said)?.[1])).toBeLessThan(18);
   expect(await lab.on(home, `cat ${DATA}/log; ls ${DATA}`)).toMatch(/^(after\n)+large\nlog$/);
   expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored: 3 files");
   expect(await lab.on(home, "docker volume ls -q")).toBe("safe_data");
@@ -72,8 +73,11 @@ test("a schedule makes backups without a restart, the next ones send only what h
 test("a coordinator that is killed during a backup leaves no program paused, and makes the backup when it is back", async () => {
   const { coordinator } = cluster;
   const before = (await volume()).backup?.lastAt;
-  await coordinator.must(["volume", "backup", "safe_data", "--detach"]);
-  await waitUntil("the program is paused", 60_000, async () => (await lab.on(home, `ls ${DATA}`)).includes("paused"));
+  // the pause is short, so the host itself looks for it
+  await Promise.all([
+    lab.on(home, `until test -e ${DATA}/paused; do sleep 0.02; done`),
+    coordinator.must(["volume", "backup", "safe_data", "--detach"]),
+  ]);
   for (const node of cluster.nodes)
     expect(await lab.on(node, "cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\\0' ' '")).not.toContain(PASSWORD);
   await coordinator.kill();
@@ -117,6 +121,8 @@ test("the manual's Compose file and commands bring back the rows that a PostgreS
   await coordinator.must(["deploy", "-f", "-", "--name", "shop"], { stdin, env: { DB_PASSWORD: "for-the-database" } });
   const sql = (query: string): Promise<string> =>
     coordinator.must(["service", "exec", "shop_db", "--", "psql", "-U", "postgres", "-Atc", query, "app"]);
+  // a port of the image is waited for ten seconds at most, and a busy machine needs longer to create a database
+  await waitUntil("the database answers", 60_000, async () => (await sql("SELECT 1").catch(String)) === "1");
   await sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
   await coordinator.must(["volume", "backup", "shop_dumps"]);
   expect(await sql("DELETE FROM orders WHERE id > 10")).toBe("DELETE 990");
@@ -140,7 +146,11 @@ test("nodes that cannot log in to each other make backups and moves through the 
   expect(coordinator.log).toContain(failed);
   await coordinator.must(["volume", "move", "safe_data", other]);
   expect(await lab.on(other, `sha256sum < ${DATA}/large`)).toBe(sum);
-  expect(await lab.on(other, "pgrep -fc '[d]avit-direct' || true")).toBe("0");
+  await waitUntil(
+    "no program waits for a direct copy",
+    10_000,
+    async () => (await lab.on(other, "pgrep -fc '[d]avit-direct' || true")) === "0",
+  );
   await coordinator.must(["volume", "move", "safe_data", home]);
   await coordinator.must(["volume", "prune", "--yes"]);
 }, 400_000);

@@ -21,9 +21,9 @@ while :; do n=$((n+1)); echo $n >> /data/first; echo $n >> /data/second; sleep 0
 const inspect = (volume: string): Promise<VolumeView> =>
   cluster.coordinator.json<VolumeView>(["volume", "inspect", volume]);
 
-/** Lines of both files, which must be without gaps. */
-async function linesOn(node: string, volume: string): Promise<readonly number[]> {
-  const texts = ["first", "second"].map((file) => lab.on(node, `cat /var/lib/docker/volumes/${volume}/_data/${file}`));
+/** Lines of the files, which must be without gaps. */
+async function linesOn(node: string, volume: string, files = ["first", "second"]): Promise<readonly number[]> {
+  const texts = files.map((file) => lab.on(node, `cat /var/lib/docker/volumes/${volume}/_data/${file}`));
   return (await Promise.all(texts)).map((text) => {
     const numbers = text.split("\n").map(Number);
     expect(numbers.findIndex((number, at) => number !== at + 1)).toBe(-1);
@@ -74,7 +74,8 @@ test("a service whose host is lost starts from the second copy, which shows one 
   const promoted = await coordinator.cli(["volume", "promote", "kept_data"]);
   expect(promoted.stderr).toMatch(/the copy of kept_data on n\d is \d+ \w+ old: what was written later is only on n1/);
   await kept.untilRunning("db", 1, 60_000, [other]);
-  expect((await linesOn(other, "kept_data"))[0]).toBeGreaterThan(more);
+  // the second file skips a number if the copy shows the moment between the two writes
+  await waitUntil("it counts on", 60_000, async () => ((await linesOn(other, "kept_data", ["first"]))[0] ?? 0) > more);
   await coordinator.must(["node", "confirm-dead", "n1"]);
   await auto.untilRunning("db", 1, 60_000, ["n2", "n3"]);
   await lab.start("n1");
