@@ -16,6 +16,7 @@ export const BINARY = process.env["DAVIT_BINARY"] ?? join(import.meta.dirname, "
 const DATA_PREFIX = "data-";
 const COORDINATOR_START_MS = 15_000;
 const COORDINATOR_STOP_MS = 15_000;
+const CONNECT_MS = 120_000;
 const JOIN_MS = 240_000;
 /** Between two looks at something that is waited for, at first and at last: looking costs the hosts processor time, too. */
 const LOOK_MS = { first: 50, last: 500 } as const;
@@ -100,6 +101,14 @@ export class CoordinatorProcess {
   async #end(signal: NodeJS.Signals): Promise<void> {
     this.#child?.kill(signal);
     await this.ended();
+  }
+
+  /** Waits until it has a session with each of its nodes. After a start it answers before that. */
+  untilConnected(): Promise<number> {
+    return waitUntil("all nodes are connected", CONNECT_MS, async () => {
+      const nodes = await this.get<readonly NodeView[]>("/v1/nodes");
+      return nodes.every(({ presence }) => presence === "ready");
+    });
   }
 
   /** The environment that makes the command line talk to this coordinator. */

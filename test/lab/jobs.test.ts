@@ -3,7 +3,6 @@
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { JobDetailView, JobView, RunView } from "../../src/contract/jobs.ts";
-import type { NodeView } from "../../src/contract/nodes.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { LabStack, type ServiceText } from "./stack.ts";
@@ -179,9 +178,9 @@ describe("a run", () => {
   });
 
   test("that takes longer than its timeout fails, and its container is stopped", async () => {
-    const result = await use("slow").deploy({ wait: script("sleep 60", { job: { timeout: "3s" } }) });
+    const result = await use("slow").deploy({ wait: script("sleep 60", { job: { timeout: "8s" } }) });
     expect(result.exitCode).not.toBe(0);
-    expect(`${result.stdout}${result.stderr}`).toContain("run 1 failed: it took longer than 3 s");
+    expect(`${result.stdout}${result.stderr}`).toContain("run 1 failed: it took longer than 8 s");
     await stack.untilRunning("wait", 0, 10_000);
     expect(await containers("wait")).toBe(1);
   });
@@ -202,10 +201,7 @@ describe("a run", () => {
     const made = await Promise.all(others.map(async (node) => (await lab.containers(node, label, true)).length));
     expect(made.toSorted()).toEqual([0, 1]);
     await lab.start(home);
-    await waitUntil("the host is back", 60_000, async () => {
-      const nodes = await coordinator.get<readonly NodeView[]>("/v1/nodes");
-      return nodes.every(({ presence }) => presence === "ready");
-    });
+    await coordinator.untilConnected();
     await stack.untilRunning("long", 0, 20_000);
     expect(await states("long")).toEqual(["1 succeeded"]);
   });

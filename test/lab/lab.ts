@@ -3,7 +3,7 @@
 
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { copyFile, mkdir } from "node:fs/promises";
+import { copyFile, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { mustRun, runCommand, type CommandResult } from "./run-command.ts";
 
@@ -266,6 +266,8 @@ export class Lab {
     if (pid === undefined) throw new Error(`${host} is off: it takes no files`);
     const target = `/proc/${pid}/root${to}`;
     await mkdir(dirname(target), { recursive: true });
+    // a program that runs cannot be written to
+    await rm(target, { force: true });
     await copyFile(path, target);
   }
 

@@ -159,7 +159,7 @@ describe("what the engine of a node cannot do", () => {
     const shop = new LabStack(cluster, "lacks");
     const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);
     expect(result.exitCode).not.toBe(0);
-    expect(`${result.stderr}${(await shop.tasks("web"))[0]?.reason}`).toMatch(words);
+    await shop.untilReason("web", words);
     await shop.remove();
   });
 });
@@ -221,11 +221,8 @@ describe("files that travel with the stack", () => {
     const [container] = await lab.containers(node, filter);
     expect(await lab.on(node, `docker exec ${container?.Id} cat /site`)).toBe("listen 8080;");
     await cluster.coordinator.start();
-    await waitUntil(
-      "the coordinator hears of it",
-      20_000,
-      async () => (await taskOf("box")).containerId === container?.Id,
-    );
+    await new LabStack(cluster, "keys").untilHealthy("box", 1);
+    expect((await taskOf("box")).containerId).toBe(container?.Id);
   });
 });
 
@@ -242,8 +239,7 @@ describe("hooks", () => {
     const web = { image: shop.image("v1"), post_start: [{ command: ["/bin/sh", "-c", "echo no seed; exit 9"] }] };
     const result = await shop.deploy({ web }, ["--timeout", "8s"]);
     expect(result.exitCode).not.toBe(0);
-    const [task] = await shop.tasks("web");
-    expect(`${task?.reason}`).toMatch(/post_start hook \/bin\/sh -c .*exit code 9: no seed/);
+    await shop.untilReason("web", /post_start hook \/bin\/sh -c .*exit code 9: no seed/);
     await shop.remove();
   });
 });

@@ -124,6 +124,7 @@ test("a node that restarts without the coordinator has its secrets, and another 
     `${SECOND}\ntmpfs`,
   );
   await coordinator.start();
+  await coordinator.untilConnected();
   expect(await lab.on("n2", "ls /run/davit/secrets /var/lib/davit/secrets 2>/dev/null | wc -l")).toBe("0");
 });
 

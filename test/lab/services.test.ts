@@ -176,8 +176,7 @@ describe("what goes wrong with a service", () => {
     const result = await shop.deploy({ web: { image: shop.image("nosuchtag") } }, ["--timeout", "8s"]);
     expect(result.exitCode).not.toBe(0);
     expect(result.stderr).toMatch(/nosuchtag/);
-    const [task] = await shop.tasks("web");
-    expect(task?.reason).toMatch(/nosuchtag/);
+    await shop.untilReason("web", /nosuchtag/);
     await shop.remove();
   });
 
@@ -188,7 +187,7 @@ describe("what goes wrong with a service", () => {
     const [task] = await shop.tasks("web");
     expect(task?.attempt).toBeGreaterThan(1);
     expect(task?.attempt).toBeLessThan(9);
-    expect(`${task?.reason} ${task?.lastOutput}`).toMatch(/exit|bad/);
+    await shop.untilReason("web", /exit code/);
     await shop.remove();
   });
 

@@ -4,6 +4,8 @@ import type { TaskView } from "../../src/contract/tasks.ts";
 import { type Cluster, waitUntil } from "./cluster.ts";
 import type { CommandResult } from "./run-command.ts";
 
+const WAIT_MS = 120_000;
+
 export type ServiceText = Readonly<Record<string, unknown>>;
 /** Names of plain volumes, or what the file says of each. */
 type VolumeTexts = readonly string[] | Readonly<Record<string, unknown>>;
@@ -72,6 +74,24 @@ export class LabStack {
       const lists = await this.containers(service, nodes);
       return [...lists.values()].flat().length === count;
     });
+  }
+
+  /** As `untilRunning`, and until the coordinator knows these very containers as healthy: commands go by what it knows. */
+  untilHealthy(service: string, count: number, nodes: readonly string[] = this.cluster.nodes): Promise<number> {
+    return waitUntil(`${count} containers of ${service} are known as healthy`, WAIT_MS, async () => {
+      const ids = [...(await this.containers(service, nodes)).values()].flat();
+      const known = (await this.tasks(service)).filter(
+        ({ state, healthy, unseenSince }) => state === "running" && healthy === true && unseenSince === undefined,
+      );
+      return ids.length === count && ids.every((id) => known.some(({ containerId }) => containerId === id));
+    });
+  }
+
+  /** Waits until a task gives such a reason. A task that is tried again has none while an attempt starts. */
+  untilReason(service: string, words: RegExp): Promise<number> {
+    return waitUntil(`a task of ${service} says ${words}`, WAIT_MS, async () =>
+      (await this.tasks(service)).some(({ reason }) => words.test(reason)),
+    );
   }
 
   async remove(): Promise<void> {

@@ -37,10 +37,7 @@ async function nodes(): Promise<ReadonlyMap<string, NodeView>> {
 }
 
 function allReady(): Promise<number> {
-  return waitUntil("all nodes are ready", 120_000, async () => {
-    const all = await nodes();
-    return cluster.nodes.every((name) => all.get(name)?.presence === "ready");
-  });
+  return cluster.coordinator.untilConnected();
 }
 
 function steadyService(tag: string): ServiceText {
@@ -49,7 +46,7 @@ function steadyService(tag: string): ServiceText {
 
 /** The containers of the steady service, by node, once there is one on each. */
 async function steadyContainers(): Promise<ReadonlyMap<string, readonly string[]>> {
-  await steady.untilRunning("web", cluster.nodes.length, 60_000);
+  await steady.untilHealthy("web", cluster.nodes.length);
   return await steady.containers("web");
 }
 
@@ -138,7 +135,7 @@ describe("a host is lost", () => {
       expect(await lab.containers(other, "davit.service=keep_store", true)).toEqual([]);
     await lab.start(home);
     await allReady();
-    await stack.untilRunning("store", 1, 60_000, [home]);
+    await stack.untilHealthy("store", 1, [home]);
     expect(await cluster.coordinator.must(["service", "exec", "keep_store", "--", "cat", "/data/file"])).toBe(
       "precious",
     );

@@ -175,7 +175,7 @@ describe("what routes may ask for", () => {
         { deploy: { replicas: 3 } },
       ),
     });
-    await until200("n1", "http://sticky.test/");
+    for (const node of cluster.nodes) await until200(node, "http://sticky.test/");
     const status = (url: string, ...more: readonly string[]) =>
       curl("n1", url, "-o", "/dev/null", "-w", "%{http_code}", ...more);
     expect(await status("http://a.wild.test/")).toBe("200");

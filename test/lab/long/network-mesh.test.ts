@@ -4,7 +4,7 @@
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { TaskView } from "../../../src/contract/tasks.ts";
 import { capture } from "../capture.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
@@ -30,6 +30,8 @@ beforeAll(async () => {
     musl: { image: `${lab.registry}/musl:1`, ...quick, deploy: { mode: "global" } },
   });
 });
+// many of these tests restart an agent
+beforeEach(() => cluster.coordinator.untilConnected());
 afterAll(async () => {
   await cluster.down();
 });
@@ -320,7 +322,7 @@ describe("a host that is rebooted under load", () => {
     try {
       await waitUntil("requests are answered", 20_000, () => client.count("new") > 200);
       await lab.reboot(home);
-      await orderly.untilRunning("each", 3, 120_000);
+      await orderly.untilHealthy("each", 3);
       const asked = client.count("new");
       await waitUntil("requests are answered after it", 20_000, () => client.count("new") > asked + 200);
     } finally {

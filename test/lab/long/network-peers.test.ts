@@ -100,6 +100,7 @@ describe("an agent that hangs for ten seconds", () => {
     expect(await lastInVain(clients)).toBe(0);
     const told = (await events()).filter(({ at }) => Date.parse(at) > stoppedMs);
     expect(told.some(({ type, subject }) => type === "node.lost" && subject.name === node)).toBe(true);
+    await web.untilHealthy("web", 3);
     await only.remove();
   });
 });

@@ -45,7 +45,7 @@ test("a node is removed by force while its host is off: its service waits for it
   );
   for (const node of cluster.nodes) expect(await lab.containers(node, "davit.service=bound_db", true)).toEqual([]);
   await joinNodes(lab, cluster.coordinator, [home]);
-  await stack.untilRunning("db", 1, 60_000, [home]);
+  await stack.untilHealthy("db", 1, [home]);
   expect(await cluster.coordinator.must(["service", "exec", "bound_db", "--", "cat", "/data/file"])).toBe("precious");
   expect(await hostsWith("bound_data")).toEqual([home]);
   await stack.remove();
@@ -70,7 +70,7 @@ test("a stack that is removed with its volumes leaves no data on any host; on on
   await waitUntil("the old data is deleted on n3", 120_000, async () =>
     (await cluster.coordinator.must(["events"])).includes("old data of volume each_data deleted on n3"),
   );
-  await stack.untilRunning("db", 3, 60_000);
+  await stack.untilHealthy("db", 3);
   expect(await hostsWith("each_data")).toEqual(cluster.nodes);
   await stack.remove();
 });
@@ -92,7 +92,7 @@ test("a host that joins again before davit has cleaned it is cleaned by the join
   expect(before).toHaveLength(1);
   await coordinator.start();
   expect(await joinNodes(lab, coordinator, [home])).toContain(home);
-  await stack.untilRunning("db", 1, 60_000, [home]);
+  await stack.untilHealthy("db", 1, [home]);
   const after = await lab.containers(home, "davit.service=early_db", true);
   expect(after.map(({ Id }) => Id)).not.toContain(before[0]?.Id);
   expect(await coordinator.must(["service", "exec", "early_db", "--", "cat", "/data/file"])).toBe("precious");

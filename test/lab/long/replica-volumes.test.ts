@@ -41,6 +41,7 @@ test("each replica has a volume of its own, and finds it again after an update, 
   expect([await startsOf(1), await startsOf(2)]).toEqual(["1\n1", "2\n2"]);
   await lab.reboot(homes[1] ?? "");
   await waitUntil("the second replica started again", 120_000, async () => (await startsOf(2)) === "2\n2\n2");
+  await stack.untilHealthy("db", 2);
   expect([await homeOf(1), await homeOf(2)]).toEqual(homes);
   const scaled = await coordinator.cli(["service", "scale", "own_db=1"]);
   expect(scaled.stderr).toContain("own_data.2 keeps its data for when you scale up again");

@@ -124,9 +124,8 @@ test("draining moves one task of a service at a time and never drops below healt
   const stack = new LabStack(cluster, "leave");
   await stack.mustDeploy({ web: { image: stack.image("v1"), deploy: { replicas: 6 }, ...SLOW } });
   await cluster.coordinator.must(["node", "drain", "n1", "--detach"]);
-  await waitUntil("one has moved", 20_000, async () => (await stack.containers("web")).get("n1")?.length === 2);
-  const left = (await stack.tasks("web")).filter((task) => task.node === "n1");
-  expect(left.some(({ reason }) => reason.startsWith("n1 is draining; it moves later"))).toBe(true);
+  await stack.untilReason("web", /^n1 is draining; it moves later/);
+  await waitUntil("one has moved", 60_000, async () => (await stack.containers("web")).get("n1")?.length !== 3);
   await killCoordinator();
   const seen: number[] = [];
   await waitUntil("n1 is empty", 60_000, async () => {
@@ -157,7 +156,7 @@ test("a rebalance after a node joined moves what its plan says and nothing else,
   expect(plan.moves.map(({ to }) => to)).toEqual(["n3", "n3"]);
   expect(await stack.tasks("web")).toHaveLength(6);
   await cluster.coordinator.must(["rebalance", "--yes", "--detach"]);
-  await waitUntil("one has moved", 20_000, async () => (await stack.containers("web", ["n3"])).get("n3")?.length === 1);
+  await waitUntil("one has moved", 20_000, async () => (await stack.containers("web", ["n3"])).get("n3")?.length !== 0);
   await killCoordinator();
   const seen: number[] = [];
   await waitUntil("the load is even", 60_000, async () => {

@@ -79,11 +79,16 @@ async function must(binary: string, argv: readonly string[], options: CommandOpt
 
 /** Protocols of the coordinator and of each node: 1 is the first version. */
 async function protocols(): Promise<readonly number[]> {
+  // the last kill may hit just after the command has ended
+  let nodes: readonly NodeView[] = [];
+  await waitUntil("all nodes are connected", 60_000, async () => {
+    const { exitCode, stdout } = await davit(BINARY, ["node", "ls", "--json"]);
+    nodes = exitCode === 0 ? (JSON.parse(stdout) as readonly NodeView[]) : [];
+    return nodes.filter(({ presence }) => presence === "ready").length === NODES.length;
+  });
   const { coordinator } = JSON.parse(await must(BINARY, ["version", "--json"])) as {
     readonly coordinator: VersionView;
   };
-  const nodes = JSON.parse(await must(BINARY, ["node", "ls", "--json"])) as readonly NodeView[];
-  expect(nodes.map(({ presence }) => presence)).toEqual(NODES.map(() => "ready"));
   return [coordinator.protocol, ...nodes.map(({ protocol }) => protocol ?? 1)];
 }
 
