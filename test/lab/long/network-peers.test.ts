@@ -129,8 +129,8 @@ describe("without a coordinator", () => {
     await waitUntil("n2's new container answers all of them", 60_000, () =>
       clients.every((client) => client.since(killedMs).some(({ host }) => host !== undefined && !known.has(host))),
     );
-    const worst = (await lastInVain(clients)) - killedMs;
-    process.stdout.write(`a killed container: last connection in vain ${worst} ms after its end\n`);
+    const worst = Math.max(0, (await lastInVain(clients)) - killedMs);
+    process.stdout.write(`a killed container: connections failed for ${worst} ms after its end\n`);
   });
 
   test("names, too, lead only to what is ready", async () => {
