@@ -5,7 +5,8 @@ import { once } from "node:events";
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { change, expectText, go, startChromium, terminalOf, visit } from "../browser/chromium.ts";
-import { BINARY, type Cluster, sharedCluster } from "./cluster.ts";
+import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
+import { serialOf } from "./ingress-callers.ts";
 import { testLab } from "./lab.ts";
 
 const lab = testLab();
@@ -34,13 +35,16 @@ afterAll(async () => {
 const COMPOSE = `
 name: shop
 services:
-  web: { image: "${lab.registry}/web:v1", deploy: { replicas: 2 } }
+  web:
+    image: ${lab.registry}/web:v1
+    deploy: { replicas: 2 }
+    x-davit: { ingress: [{ host: dashboard.test, port: 8080 }] }
   mail:
     image: ${lab.registry}/web:v1
     command: [sh, -c, 'test "$$SMTP" || { echo "<b>SMTP</b> is not set"; exit 3; }; exec /bin/serve']
 `;
 
-test("a user deploys, fixes a service, reads logs, uses a shell, updates and rolls back", async () => {
+test("a user deploys, fixes a service, reads logs, uses a shell, updates, rolls back and renews a certificate", async () => {
   const { page, faults } = await visit(browser, link);
   const main = page.getByRole("main");
   const expectVersionInShell = async (version: string): Promise<void> => {
@@ -76,5 +80,11 @@ test("a user deploys, fixes a service, reads logs, uses a shell, updates and rol
   await change(main, "Roll back");
   await expectText(main, /Version1.*Last update/);
   await expectVersionInShell("v1");
+
+  const serial = (): Promise<string> => serialOf(lab.ip("n1"), "dashboard.test");
+  const before = await serial();
+  await go(page, "certificates");
+  await change(page.getByRole("row", { name: "dashboard.test" }), "Renew");
+  await waitUntil("another certificate is served", 60_000, async () => (await serial()) !== before);
   expect(faults).toEqual([]);
 });
