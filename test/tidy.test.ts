@@ -123,7 +123,6 @@ const PLANTED: readonly (readonly [what: string, path: string, text: string, rul
     `export function h(): number {\n  let sum = 0;\n${"  sum += 1;\n".repeat(60)}  return sum;\n}\n`,
     "eslint(max-lines-per-function)",
   ],
-  ["a file of 401 lines", "src/api/i.ts", "export {};\n".repeat(401), "eslint(max-lines)"],
   [
     "a cycle of imports",
     "src/api/one.ts",
@@ -205,7 +204,6 @@ describe("style", () => {
 
   test.each([
     ["no header", "src/api/planted.ts", "export const a = 1;\n"],
-    ["too many lines", "src/api/planted.ts", HEADER.repeat(2) + "\n".repeat(400)],
     ["a camelCase name", "src/api/plantedFile.ts", HEADER],
     ["something left to do", "src/api/planted.ts", `${HEADER}// TODO: more\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],

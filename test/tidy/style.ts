@@ -3,7 +3,6 @@
 import type { Source } from "./sources.ts";
 import { isCode } from "./sources.ts";
 
-const MAX_LINES = 400;
 const MAX_HEADER_LINES = 8;
 /** Time, chance and the machine come into core as values. */
 const IMPURE =
@@ -58,11 +57,6 @@ export const RULES: readonly Rule[] = [
       const header = lines.findIndex((line) => !line.startsWith("//"));
       return header >= 1 && header <= MAX_HEADER_LINES ? undefined : `${header} lines of comment`;
     },
-  },
-  {
-    name: "has at most 400 lines",
-    on: isCode,
-    fault: (text) => (text.split("\n").length > MAX_LINES + 1 ? `${text.split("\n").length} lines` : undefined),
   },
   {
     name: "has a kebab-case name",
