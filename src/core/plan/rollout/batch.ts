@@ -229,8 +229,10 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   return { done, failed, tolerated: failed.filter(isOfIt).length, outdated, preparing, changing };
 }
 
+/** A prepared task of an earlier update does not count: it is one of the old tasks. */
 function isBeingPrepared({ active }: Slot): boolean {
-  return active.some(({ record }) => record.onlyPrepare === true) && active.some(({ isCurrent }) => !isCurrent);
+  const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && record.onlyPrepare === true);
+  return hasPreparedTask && active.some(({ isCurrent }) => !isCurrent);
 }
 
 /** A task of the current template failed. */

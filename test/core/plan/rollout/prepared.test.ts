@@ -168,6 +168,30 @@ describe("an update that stops the old task first", () => {
     expect([now?.onlyPrepare, now?.startsAfter, now?.waiting]).toEqual([undefined, undefined, undefined]);
   });
 
+  test("keeps to the parallelism when a newer update replaces a prepared task that is about to start", () => {
+    const world = new WorldModel();
+    const node = world.node("n1");
+    world.deploy("web", three, template());
+    world.run(12_000);
+    update(world, three, { ...STOP_FIRST, delayMs: 600_000 });
+    world.run(12_000);
+    expect(versions(world).toSorted((a, b) => a - b)).toEqual([1, 1, 2]);
+    world.deploy("web", three, template(), STOP_FIRST);
+    world.rest();
+    world.agents();
+    world.rest();
+    expect(prepared(world).filter(({ startsAfter }) => startsAfter !== undefined)).toHaveLength(1);
+    // no node takes the new tasks yet, so they wait beside the old ones
+    world.availability(node, "pause");
+    update(world, three);
+    world.rest();
+    expect(world.live("web").filter(({ specVersion }) => specVersion === 4)).toHaveLength(1);
+    world.availability(node, "active");
+    world.run(30_000);
+    expect(versions(world)).toEqual([4, 4, 4]);
+    expect(world.plan()).toEqual([]);
+  });
+
   test("asks the coordinator for the start if the new task is on another node", () => {
     const world = running(one);
     world.availability(world.running("web")[0]?.nodeId ?? expect.fail("no node"), "pause");
