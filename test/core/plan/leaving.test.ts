@@ -52,6 +52,21 @@ describe("a host that shuts down", () => {
     expectRest(world);
   });
 
+  test("during a drain moves its remaining tasks at once", () => {
+    const world = nodes(1);
+    world.deploy("web", replicated(3), template({ settleMs: 3_000 }));
+    world.run(20_000);
+    world.node("n2");
+    world.availability(nodeId("n1"), "drain");
+    world.rest();
+    expect(leaving(world, "n1").moving).toHaveLength(1);
+    world.leaving.add(nodeId("n1"));
+    world.rest();
+    expect(leaving(world, "n1").moving).toHaveLength(3);
+    world.run(20_000);
+    expectRest(world);
+  });
+
   test("waits neither for tasks whose data it has, nor for those that are one to a node, nor for what fits nowhere else", () => {
     const world = nodes(2, (at) => (at === 1 ? { disk: "ssd" } : {}));
     world.volume("data");

@@ -2,7 +2,7 @@
 // node can serve, the old task stops only when the new one works. S9: no more tasks move at once than the service's updates may change.
 // S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
-import { isEnded } from "../../../src/core/facts/tasks.ts";
+import { isEnded, isOnLeavingNode } from "../../../src/core/facts/tasks.ts";
 import type { Change, Service, Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
@@ -90,6 +90,9 @@ export class MoveChecks extends Bystander {
     const original = state.task.get(task.replaces ?? "");
     // what does not work may leave at any time
     if (parallelism === 0 || original === undefined || !this.#isHealthy(state, original)) return;
+    // a host that shuts down waits only briefly, so all its tasks move at once, also during a drain
+    const world = this.#coordinating?.coordinator.worldOf(state);
+    if (world !== undefined && isOnLeavingNode(world, original)) return;
     const isOnItsWay = (one: Task): boolean => {
       const left = state.task.get(one.replaces ?? "");
       const status = state.taskStatus.get(one.id);
