@@ -11,6 +11,7 @@ import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type Tok
 import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State } from "../core/model/world.ts";
+import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
 import { isOver } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextTick } from "../core/model/job.ts";
@@ -19,7 +20,7 @@ import type { HostCommands } from "../ports/host-shell.ts";
 import type { Random } from "../ports/random.ts";
 import type { Store } from "../ports/store.ts";
 import { removeHost } from "../ssh/bootstrap/remove-host.ts";
-import type { AgentCalls } from "./nodes/agent-calls.ts";
+import type { AgentCalls } from "./agent-client/agent-calls.ts";
 import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -177,7 +178,7 @@ async function taskLogs(
   await input.calls.logs(node, id, logQuery(options), onLine, signal);
 }
 
-function logQuery({ follow, tail, since }: TaskLogOptions): Record<string, string> {
+function logQuery({ follow, tail, since }: TaskLogOptions): LogQuery {
   return {
     follow: follow ? "1" : "0",
     ...(tail === undefined ? {} : { tail: String(tail) }),
@@ -185,13 +186,15 @@ function logQuery({ follow, tail, since }: TaskLogOptions): Record<string, strin
   };
 }
 
-function execQuery(options: TaskExecOptions): Record<string, string> {
-  const query: Record<string, string> = { argv: JSON.stringify(options.argv), tty: options.tty ? "1" : "0" };
-  if (options.cols !== undefined) query["cols"] = String(options.cols);
-  if (options.rows !== undefined) query["rows"] = String(options.rows);
-  if (options.user !== undefined) query["user"] = options.user;
-  if (options.workingDir !== undefined) query["workdir"] = options.workingDir;
-  return query;
+function execQuery({ argv, tty, cols, rows, user, workingDir }: TaskExecOptions): ExecQuery {
+  return {
+    argv: JSON.stringify(argv),
+    tty: tty ? "1" : "0",
+    ...(cols === undefined ? {} : { cols: String(cols) }),
+    ...(rows === undefined ? {} : { rows: String(rows) }),
+    ...(user === undefined ? {} : { user }),
+    ...(workingDir === undefined ? {} : { workdir: workingDir }),
+  };
 }
 
 /** The removal of a node gives up if no task leaves the node for this long. */

@@ -5,7 +5,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type AgentCalls, type AgentLogLine, createAgentCalls } from "../../src/coordinator/nodes/agent-calls.ts";
+import { type AgentCalls, createAgentCalls } from "../../src/coordinator/agent-client/agent-calls.ts";
+import { createAgentClient } from "../../src/coordinator/agent-client/client.ts";
+import type { AgentLogLine } from "../../src/core/protocol/agent-api.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
 const world = new WorldModel();
@@ -32,10 +34,12 @@ beforeEach(async () => {
     socket.once("data", () => socket.end(begin));
   });
   await new Promise<void>((resolve) => agent.listen(path, resolve));
-  calls = createAgentCalls({
-    dial: () => Promise.resolve(connect(path)),
-    token: () => Promise.resolve("t"),
-  });
+  calls = createAgentCalls(
+    createAgentClient({
+      dial: () => Promise.resolve(connect(path)),
+      token: () => Promise.resolve("t"),
+    }),
+  );
 });
 
 afterEach(async () => {
@@ -61,7 +65,13 @@ test("an answer that breaks off is told of with its node", async () => {
 test("lines of a log that breaks off are handed on, and its node is named", async () => {
   begin = HEAD + piece(`${LINE}\n`);
   const lines: AgentLogLine[] = [];
-  const reading = calls.logs(node, "t1", {}, (line) => void lines.push(line), new AbortController().signal);
+  const reading = calls.logs(
+    node,
+    "t1",
+    { follow: "0" },
+    (line) => void lines.push(line),
+    new AbortController().signal,
+  );
   await expect(reading).rejects.toMatchObject(BROKE_OFF);
   expect(lines.map(({ text }) => text)).toEqual(["up"]);
 });
@@ -69,5 +79,5 @@ test("lines of a log that breaks off are handed on, and its node is named", asyn
 test("who stopped reading a log is told nothing", async () => {
   const stop = new AbortController();
   begin = HEAD + piece(`${LINE}\n`);
-  await expect(calls.logs(node, "t1", {}, () => stop.abort(), stop.signal)).resolves.toBeUndefined();
+  await expect(calls.logs(node, "t1", { follow: "0" }, () => stop.abort(), stop.signal)).resolves.toBeUndefined();
 });

@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import type { HostStream } from "../../src/coordinator/nodes/host-stream.ts";
+import type { HostStream } from "../../src/coordinator/agent-client/host-stream.ts";
 import { AVOID_DIRECT_MS, createNodePipe } from "../../src/coordinator/nodes/node-pipes.ts";
 import type { Node } from "../../src/core/model/records.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";

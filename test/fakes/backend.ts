@@ -182,7 +182,7 @@ class Surroundings {
         state: async ({ id }) => ({ nodeId: id }),
         ingressFigures: async ({ id }) => this.figuresOf(id),
         usage: async (node) => steadyReading(this.model.state, node, this.model.nowMs),
-        accessLog: async ({ id }, { service = "" }, onLine) => {
+        accessLog: async ({ id }, { service }, onLine) => {
           for (const line of this.accessLinesOf(id, service)) onLine({ ...line, attempt: 1 });
         },
         measurePeer: async (_node, peer) => this.measureOf(peer),

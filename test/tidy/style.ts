@@ -11,7 +11,7 @@ const IMPURE =
 const SIMULATED = /^(src\/core\/|src\/coordinator\/|workers\/agent\/(plan|session|tasks)\/)/;
 /** Adapters and composition roots that live among it. */
 const NOT_SIMULATED =
-  /^(src\/coordinator\/(main|options|nodes\/agent-calls|nodes\/agent-binary|keys\/secret-key)|workers\/agent\/tasks\/probes)\.ts$/;
+  /^(src\/coordinator\/(main|options|agent-client\/client|nodes\/agent-binary|keys\/secret-key)|workers\/agent\/tasks\/probes)\.ts$/;
 const UNSIMULATED =
   /\b(Date\.now|Math\.random|performance\.now|setTimeout|setInterval|setImmediate|crypto\.subtle|randomBytes|randomUUID)\b|new Date\(\)/;
 

@@ -1,15 +1,12 @@
 // The calls to agents that concern stored images, over the connection for large data.
 
-import { type IncomingMessage, request } from "node:http";
-import { pipeline } from "node:stream/promises";
-import { DavitError } from "../../core/model/errors.ts";
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { ImageOffer, KeptAnswer, KeptImages, OfferAnswer } from "../../core/protocol/image-calls.ts";
 import type { BlobSource } from "../../images/config.ts";
-import { type Bytes, gzipped } from "../../images/streams.ts";
+import { gzipped } from "../../images/streams.ts";
 import { writeArchive } from "../../images/write-archive.ts";
-import { type AgentCallsInput, headersOf, readText, refusal } from "../nodes/agent-calls.ts";
+import type { AgentClient } from "../agent-client/client.ts";
 
 /** The coordinator compresses for each node, so it must be cheap. */
 const GZIP_LEVEL = 2;
@@ -21,12 +18,11 @@ export type ImageHosts = {
   keep(node: Node, kept: KeptImages): Promise<KeptAnswer>;
 };
 
-export function createImageHosts(calls: AgentCallsInput, blobs: BlobSource): ImageHosts {
-  const ask = (node: Node, what: string, body: object): Promise<unknown> =>
-    post(calls, node, what, [Buffer.from(JSON.stringify(body))]);
+/** The requests have no time limit: the agent has one for its engine, and the connection ends when the agent or its host is gone. */
+export function createImageHosts(client: AgentClient, blobs: BlobSource): ImageHosts {
   return {
-    offer: (node, offer) => ask(node, "offer", offer) as Promise<OfferAnswer>,
-    keep: (node, kept) => ask(node, "keep", kept) as Promise<KeptAnswer>,
+    offer: (node, offer) => client.json(node, "offerImage", { json: offer }),
+    keep: (node, kept) => client.json(node, "keepImages", { json: kept }),
     load: async (node, image, knownLayers) => {
       let sentBytes = 0;
       async function* counted(): AsyncGenerator<Uint8Array> {
@@ -35,33 +31,8 @@ export function createImageHosts(calls: AgentCallsInput, blobs: BlobSource): Ima
           yield piece;
         }
       }
-      await post(calls, node, `load?reference=${encodeURIComponent(image.reference)}`, counted());
+      await client.json(node, "loadImage", { query: { reference: image.reference }, bytes: counted() });
       return sentBytes;
     },
   };
-}
-
-/** It has no time limit of its own: the agent has one for its engine, and the connection ends when the agent or its host is gone. */
-async function post(
-  calls: AgentCallsInput,
-  node: Node,
-  what: string,
-  body: Bytes | readonly Uint8Array[],
-): Promise<unknown> {
-  const headers = headersOf(node, await calls.token(node, "agent:host"));
-  const socket = await calls.dial(node);
-  const sent = request({ method: "POST", path: `/v1/images/${what}`, headers, createConnection: () => socket });
-  try {
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      sent.on("response", resolve).on("error", reject);
-      socket.on("close", () => reject(new DavitError("unavailable", `the connection to ${node.name} ended`)));
-      pipeline(body, sent).catch(reject);
-    });
-    const text = await readText(node, response);
-    if (response.statusCode !== 200) throw refusal(node, response.statusCode ?? 0, text);
-    return JSON.parse(text);
-  } finally {
-    sent.destroy();
-    socket.destroy();
-  }
 }

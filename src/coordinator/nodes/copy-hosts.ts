@@ -17,7 +17,7 @@ import {
 } from "../../ssh/copy-scripts.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import { discardArgv, placeArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volume-scripts.ts";
-import { drain } from "./host-stream.ts";
+import { drain } from "../agent-client/host-stream.ts";
 import type { VolumeHostsInput } from "./volume-hosts.ts";
 
 /** Longer no service stands still for its copy. */

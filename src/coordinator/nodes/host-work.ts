@@ -13,6 +13,10 @@ import { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import { deleteVolume } from "../../ssh/host-volumes.ts";
 import { createKeyPair } from "../../ssh/key-pair.ts";
 import { NodeLinks } from "../../ssh/node-links.ts";
+import { createAgentCalls } from "../agent-client/agent-calls.ts";
+import { createAgentShell } from "../agent-client/agent-shell.ts";
+import { type AgentClient, createAgentClient } from "../agent-client/client.ts";
+import { createHostStream } from "../agent-client/host-stream.ts";
 import { type BackendInput, commandContexts } from "../backend.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { Coordinator } from "../coordinator.ts";
@@ -20,12 +24,9 @@ import { createImageHosts } from "../images/image-hosts.ts";
 import { ImageKeeper } from "../images/image-keeper.ts";
 import type { Trust } from "../keys/trust.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
-import { type AgentCallsInput, createAgentCalls } from "./agent-calls.ts";
-import { createAgentShell } from "./agent-shell.ts";
 import { AgentUpgrades } from "./agent-upgrades.ts";
 import { createRemovedHosts } from "./clean-host.ts";
 import { createCopyHosts } from "./copy-hosts.ts";
-import { createHostStream } from "./host-stream.ts";
 import { Joins } from "./join.ts";
 import { createNodePipe } from "./node-pipes.ts";
 import { createResticHosts, type ResticHosts } from "./restic-hosts.ts";
@@ -74,11 +75,11 @@ type HostWork = Pick<
 
 export function createHostWork(input: HostWorkInput): HostWork {
   const { queue, clock, log, links, coordinator, trust } = input;
-  const callsInput: AgentCallsInput = { dial: (node) => links.bulkDial(node), token: trust.agentToken };
-  const agentShell = (node: Node): HostCommands => createAgentShell(callsInput, node);
+  const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
+  const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
   const removedHosts = createRemovedHosts(queue, clock, log, links);
   const deletions = createVolumeDeletions(input, agentShell);
-  const hosts = waysToVolumes(input, callsInput);
+  const hosts = waysToVolumes(input, agents);
   const volumes = createVolumeHosts(hosts);
   const transfers = new VolumeTransfers({
     clock,
@@ -98,7 +99,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
     commit: (build) => queue.commit(build),
     hosts: createCopyHosts(hosts),
   });
-  const images = createImageKeeper(input, callsInput);
+  const images = createImageKeeper(input, agents);
   return {
     joins: new Joins({
       ...input,
@@ -107,7 +108,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
       pauseCleaning: () => removedHosts.pause(),
     }),
     upgrades: new AgentUpgrades({ ...input, agentShell }),
-    calls: createAgentCalls(callsInput),
+    calls: createAgentCalls(agents),
     volumes,
     backups,
     cleaningMessageOf: (id) => removedHosts.messageOf(id),
@@ -132,24 +133,21 @@ export function createHostWork(input: HostWorkInput): HostWork {
   };
 }
 
-function createImageKeeper(
-  { queue, coordinator, clock, log, blobs }: HostWorkInput,
-  calls: AgentCallsInput,
-): ImageKeeper {
+function createImageKeeper({ queue, coordinator, clock, log, blobs }: HostWorkInput, agents: AgentClient): ImageKeeper {
   return new ImageKeeper({
     queue,
     clock,
     blobs,
     log: log.with({ part: "images" }),
     world: () => coordinator.worldOf(queue.state),
-    hosts: createImageHosts(calls, blobs),
+    hosts: createImageHosts(agents, blobs),
   });
 }
 
-function waysToVolumes({ queue, clock, log }: HostWorkInput, calls: AgentCallsInput): VolumeHostsInput {
-  const stream = createHostStream(calls);
+function waysToVolumes({ queue, clock, log }: HostWorkInput, agents: AgentClient): VolumeHostsInput {
+  const stream = createHostStream(agents);
   const pipe = createNodePipe({ stream, clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") });
-  return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(calls, node), stream, pipe };
+  return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(agents, node), stream, pipe };
 }
 
 /** Deletes the data of removed volumes with the nodes' own engines. */

@@ -8,7 +8,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import { acceptArgv, connectArgv } from "../../ssh/direct-scripts.ts";
 import type { SshKeyPair } from "../../ssh/key-pair.ts";
-import { drain, drained, type HostStream } from "./host-stream.ts";
+import { drain, drained, type HostStream } from "../agent-client/host-stream.ts";
 
 /** After any failure two nodes use the coordinator for so long. So the next try works, also on a way that loses only large packets. */
 export const AVOID_DIRECT_MS = 15 * 60_000;

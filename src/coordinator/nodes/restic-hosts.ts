@@ -18,7 +18,7 @@ import {
   verifyBackupArgv,
 } from "../../ssh/restic-scripts.ts";
 import { incomingName } from "../../ssh/volume-scripts.ts";
-import { drain } from "./host-stream.ts";
+import { drain } from "../agent-client/host-stream.ts";
 import type { VolumeHostsInput } from "./volume-hosts.ts";
 
 /** A volume on a node, and where its backups are. */

@@ -21,7 +21,7 @@ import {
   unpackArgv,
   verifyArgv,
 } from "../../ssh/volume-scripts.ts";
-import { drain, type HostStream } from "./host-stream.ts";
+import { drain, type HostStream } from "../agent-client/host-stream.ts";
 import type { NodePipe } from "./node-pipes.ts";
 
 export type VolumeHosts = {

@@ -2,6 +2,7 @@
 
 import type { ServerResponse } from "node:http";
 import { DavitError } from "../../../src/core/model/errors.ts";
+import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { readAccessLog } from "../network/ingress/access-log.ts";
 import { beginLines, writeAll } from "./logs.ts";
 
@@ -10,7 +11,7 @@ const USUAL_TAIL = 1_000;
 const MAX_TAIL = 100_000;
 
 /** Streams until the log ends, or, when following, until the reader is gone. Throws `invalid_input`. */
-export async function sendAccessLog(query: URLSearchParams, response: ServerResponse): Promise<void> {
+export async function sendAccessLog(query: QueryReader<"accessLog">, response: ServerResponse): Promise<void> {
   const service = query.get("service") ?? "";
   const since = query.get("since");
   const sinceMs = since === null ? undefined : Date.parse(since);
@@ -26,7 +27,11 @@ export async function sendAccessLog(query: URLSearchParams, response: ServerResp
   };
   await readAccessLog(
     wanted,
-    (line) => writeAll(response, `${JSON.stringify({ ...line, stream: "stdout", attempt: 0 })}\n`),
+    (line) =>
+      writeAll(
+        response,
+        `${JSON.stringify({ ...line, stream: "stdout", attempt: 0 } satisfies AgentLine<"accessLog">)}\n`,
+      ),
     reading,
   );
   response.end();

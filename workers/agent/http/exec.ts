@@ -2,6 +2,7 @@
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { EXEC_PROTOCOL, type QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import {
   EXEC_FRAME,
   encodeExecFrame,
@@ -12,11 +13,13 @@ import type { ExecRequest, ExecSession } from "../../../src/ports/container-engi
 import type { BulkContext } from "./context.ts";
 import { functionOf } from "./logs.ts";
 
+export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
+
 /** Runs until the command ends or the connection does. Throws before the upgrade when it cannot be started. */
 export async function serveExec(
   context: BulkContext,
   taskId: string,
-  query: URLSearchParams,
+  query: QueryReader<"exec">,
   socket: Duplex,
   head: Uint8Array,
 ): Promise<void> {
@@ -44,7 +47,7 @@ export async function serveExec(
     if (isUpgraded) send(type, bytes);
     else early.push([type, bytes]);
   });
-  socket.write("HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: davit-exec\r\n\r\n");
+  socket.write(UPGRADE_RESPONSE);
   isUpgraded = true;
   for (const [type, bytes] of early) send(type, bytes);
   takeInput(session, socket, head);
@@ -94,7 +97,7 @@ function takeFrame(session: ExecSession, frame: ExecFrame): void {
 }
 
 /** What the coordinator asks for, as it writes it into the address of the call. */
-export function readExecRequest(query: URLSearchParams): ExecRequest {
+export function readExecRequest(query: QueryReader<"exec">): ExecRequest {
   const argv = readArgv(query.get("argv"));
   const tty = query.get("tty") === "1";
   const size = { cols: Number(query.get("cols")), rows: Number(query.get("rows")) };

@@ -2,6 +2,7 @@
 // privileged container, so this gives it no right that it lacks; but it works on a host without any image.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
+import type { HostCommandHead } from "../../../src/core/protocol/agent-api.ts";
 import { type CommandEnd, runOnHost } from "../network/run-command.ts";
 
 /** Packages may have to be installed. */
@@ -41,8 +42,8 @@ async function readHead(
   throw new DavitError("invalid_input", "cannot run a command on the host: the request names none");
 }
 
-function parseHead(line: string): { readonly argv: readonly string[]; readonly timeoutMs: number } {
-  const head = JSON.parse(line) as { readonly argv?: unknown; readonly timeoutMs?: unknown };
+function parseHead(line: string): HostCommandHead {
+  const head = JSON.parse(line) as Partial<Record<keyof HostCommandHead, unknown>>;
   const { argv, timeoutMs } = head;
   const isArgv = Array.isArray(argv) && argv.length > 0 && argv.every((word) => typeof word === "string");
   if (!isArgv || typeof timeoutMs !== "number" || !(timeoutMs > 0))

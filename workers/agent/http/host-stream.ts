@@ -3,15 +3,20 @@
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
+import type { HostStreamExit, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
-import { readArgv } from "./exec.ts";
+import { readArgv, UPGRADE_RESPONSE } from "./exec.ts";
 
 /** The end of what it says when it fails: its last lines. */
 const MAX_SAID_CHARS = 4_096;
 
 /** Runs until the program ends or the connection does. Throws before the upgrade when the request names no program. */
-export async function serveHostStream(query: URLSearchParams, socket: Duplex, head: Uint8Array): Promise<void> {
+export async function serveHostStream(
+  query: QueryReader<"hostStream">,
+  socket: Duplex,
+  head: Uint8Array,
+): Promise<void> {
   const [program = "", ...words] = readArgv(query.get("argv"));
   // a group of its own, so that all programs of a pipe end together
   const child = spawn(program, words, { env: HOST_ENVIRONMENT, detached: true });
@@ -23,7 +28,7 @@ export async function serveHostStream(query: URLSearchParams, socket: Duplex, he
       // it has just ended
     }
   };
-  socket.write("HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: davit-exec\r\n\r\n");
+  socket.write(UPGRADE_RESPONSE);
   let said = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => (said = (said + text).slice(-MAX_SAID_CHARS)));
   child.stdout.on("data", (bytes: Uint8Array) => {
@@ -35,7 +40,7 @@ export async function serveHostStream(query: URLSearchParams, socket: Duplex, he
   takeInput(child.stdin, socket, head, end);
   const { promise: gone, resolve: leave } = Promise.withResolvers<undefined>();
   socket.on("close", () => leave(undefined));
-  const { promise: ended, resolve } = Promise.withResolvers<object>();
+  const { promise: ended, resolve } = Promise.withResolvers<HostStreamExit>();
   child.on("error", (error) => resolve({ exitCode: 127, said: error.message }));
   child.on("close", (code) => resolve({ exitCode: code ?? 1, said: said.trim() }));
   const result = await Promise.race([ended, gone]);

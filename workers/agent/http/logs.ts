@@ -5,6 +5,7 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { isFunction } from "../../../src/core/model/function.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { exitReason } from "../plan/reasons.ts";
 import { attemptOf } from "../plan/types.ts";
@@ -19,7 +20,7 @@ const NEXT_ATTEMPT_LOOK_MS = 200;
 export async function sendLogs(
   context: BulkContext,
   taskId: string,
-  query: URLSearchParams,
+  query: QueryReader<"taskLogs">,
   response: ServerResponse,
 ): Promise<void> {
   const follow = query.get("follow") === "1";
@@ -114,7 +115,10 @@ export function functionOf({ core }: BulkContext, taskId: string | undefined): T
 
 async function write(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {
   if (lines.length === 0) return;
-  await writeAll(response, lines.map((line) => `${JSON.stringify({ ...line, attempt })}\n`).join(""));
+  await writeAll(
+    response,
+    lines.map((line) => `${JSON.stringify({ ...line, attempt } satisfies AgentLine<"taskLogs">)}\n`).join(""),
+  );
 }
 
 /** Answers with JSON lines that are still to come; the signal aborts when the reader is gone. */

@@ -2,12 +2,13 @@
 
 import type { PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
+import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { measurePeer } from "../network/check/measure.ts";
 import { runOnHost } from "../network/run-command.ts";
 
 /** `peer`: a node's id. `stream`: 1 to measure throughput too. Rejects with `not_found` or `not_yet`. */
-export async function measurePeers(core: AgentCore, query: URLSearchParams): Promise<PeerMeasurement> {
+export async function measurePeers(core: AgentCore, query: QueryReader<"peers">): Promise<PeerMeasurement> {
   const mesh = Object.values(core.routes.sections)
     .map(({ content }) => content)
     .find((content) => content.kind === "mesh");

@@ -5,19 +5,12 @@ import { rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import type { AgentCore } from "../agent-core.ts";
 import { checkRequest } from "../session/check-token.ts";
 import { openToGroup } from "../session/control-server.ts";
-import { sendAccessLog } from "./access-log.ts";
 import type { BulkContext } from "./context.ts";
-import { serveExec } from "./exec.ts";
-import { runHostCommand } from "./host-command.ts";
-import { serveHostStream } from "./host-stream.ts";
-import { answerImages } from "./images.ts";
-import { sendLogs } from "./logs.ts";
-import { measurePeers } from "./peers.ts";
-import { readUsage } from "./usage.ts";
+import { type Handler, handlerOf, type ReceivedRequest } from "./handlers.ts";
 
 /** Streams (logs, exec) at once: what a handful of people watching need, and no more than the agent's memory bears. */
 export const MAX_STREAMS = 64;
@@ -29,21 +22,6 @@ const STATUS: Readonly<Record<string, number>> = {
   too_many: 429,
   not_yet: 503,
   unavailable: 503,
-};
-type Route = {
-  readonly scope: string;
-  readonly taskId?: string;
-  readonly kind:
-    | "logs"
-    | "exec"
-    | "state"
-    | "peers"
-    | "figures"
-    | "usage"
-    | "access-log"
-    | "host"
-    | "host-stream"
-    | "images";
 };
 
 /** Listens until `close` is called. */
@@ -95,20 +73,12 @@ async function answer(
   counted: Counted,
 ): Promise<void> {
   try {
-    const url = new URL(request.url ?? "/", "http://agent");
-    const route = routeOf(request.method ?? "GET", url.pathname);
-    await authorize(context, request, route);
-    if (route.kind === "exec" || route.kind === "host-stream")
-      throw new DavitError("invalid_input", "the request must ask for an upgrade to davit-exec");
-    if (route.kind === "state") return sendJson(response, 200, stateOf(context.core));
-    if (route.kind === "peers")
-      return await counted(async () => sendJson(response, 200, await measurePeers(context.core, url.searchParams)));
-    if (route.kind === "figures") return sendJson(response, 200, await context.ingress.figures());
-    if (route.kind === "usage") return sendJson(response, 200, await readUsage(context));
-    if (route.kind === "host") return await counted(async () => sendJson(response, 200, await runHostCommand(request)));
-    if (route.kind === "images") return sendJson(response, 200, await answerImages(context, url, request));
-    if (route.kind === "access-log") return await counted(() => sendAccessLog(url.searchParams, response));
-    await counted(() => sendLogs(context, route.taskId ?? "", url.searchParams, response));
+    const { handler, received } = await accept(context, request);
+    if (handler.format === "frames")
+      throw new DavitError("invalid_input", `the request must ask for an upgrade to ${EXEC_PROTOCOL}`);
+    if (handler.format === "lines") return await counted(() => handler.handle(context, received, response));
+    const respond = async (): Promise<void> => sendJson(response, 200, await handler.handle(context, received));
+    await (handler.isLong ? counted(respond) : respond());
   } catch (error) {
     if (response.headersSent) return void response.destroy();
     const problem = problemOf(error);
@@ -125,12 +95,9 @@ async function upgrade(
 ): Promise<void> {
   socket.on("error", () => socket.destroy());
   try {
-    const url = new URL(request.url ?? "/", "http://agent");
-    const route = routeOf(request.method ?? "GET", url.pathname);
-    await authorize(context, request, route);
-    if (route.kind === "host-stream") return await counted(() => serveHostStream(url.searchParams, socket, head));
-    if (route.kind !== "exec") throw new DavitError("invalid_input", "this request cannot be upgraded");
-    await counted(() => serveExec(context, route.taskId ?? "", url.searchParams, socket, head));
+    const { handler, received } = await accept(context, request);
+    if (handler.format !== "frames") throw new DavitError("invalid_input", "this request cannot be upgraded");
+    await counted(() => handler.handle(context, received, socket, head));
   } catch (error) {
     const problem = problemOf(error);
     const body = JSON.stringify(problem);
@@ -146,28 +113,30 @@ async function upgrade(
   }
 }
 
-function routeOf(method: string, path: string): Route {
-  const task = /^\/v1\/tasks\/([0-9a-z]{25})\/(logs|exec)$/.exec(path);
-  if (task?.[2] === "logs" && method === "GET") return { kind: "logs", scope: "agent:logs", taskId: task[1] ?? "" };
-  if (task?.[2] === "exec" && method === "POST") return { kind: "exec", scope: "agent:exec", taskId: task[1] ?? "" };
-  if (path === "/v1/state" && method === "GET") return { kind: "state", scope: "agent:observe" };
-  if (path === "/v1/peers" && method === "GET") return { kind: "peers", scope: "agent:observe" };
-  if (path === "/v1/ingress/figures" && method === "GET") return { kind: "figures", scope: "agent:observe" };
-  if (path === "/v1/usage" && method === "GET") return { kind: "usage", scope: "agent:observe" };
-  if (path === "/v1/ingress/log" && method === "GET") return { kind: "access-log", scope: "agent:logs" };
-  if (path === "/v1/host/command" && method === "POST") return { kind: "host", scope: "agent:host" };
-  if (path === "/v1/host/stream" && method === "POST") return { kind: "host-stream", scope: "agent:host" };
-  if (/^\/v1\/images\/(offer|load|keep)$/.test(path) && method === "POST")
-    return { kind: "images", scope: "agent:host" };
-  throw new DavitError("not_found", `${method} ${path}: the agent has no such thing`);
+/** Finds the handler of a request, and checks that its token has the endpoint's scope. */
+async function accept(
+  context: BulkContext,
+  request: IncomingMessage,
+): Promise<{ readonly handler: Handler; readonly received: ReceivedRequest }> {
+  const method = request.method ?? "GET";
+  const url = new URL(request.url ?? "/", "http://agent");
+  const route = matchAgentRoute(method, url.pathname);
+  if (route === undefined) throw new DavitError("not_found", `${method} ${url.pathname}: the agent has no such thing`);
+  await authorize(context, request, AGENT_ROUTES[route.name].scope);
+  const json = async (): Promise<unknown> =>
+    JSON.parse(Buffer.concat(await Array.fromAsync<Uint8Array>(request)).toString());
+  return {
+    handler: handlerOf(route.name),
+    received: { taskId: route.taskId, query: url.searchParams, bytes: request, json },
+  };
 }
 
-async function authorize(context: BulkContext, request: IncomingMessage, route: Route): Promise<void> {
+async function authorize(context: BulkContext, request: IncomingMessage, scope: AgentScope): Promise<void> {
   const token = /^Bearer (\S+)$/.exec(request.headers.authorization ?? "")?.[1];
   if (token === undefined) throw new DavitError("unauthenticated", "check token: there is none");
   const { core } = context;
   const { verifier, nodeId, issuerTime, epochs } = core;
-  await checkRequest({ verifier, nodeId, issuerTime, newest: epochs.newest }, token, route.scope);
+  await checkRequest({ verifier, nodeId, issuerTime, newest: epochs.newest }, token, scope);
 }
 
 function problemOf(error: unknown): {
@@ -189,31 +158,4 @@ function sendJson(response: ServerResponse, status: number, value: object): void
     "content-length": Buffer.byteLength(body),
   });
   response.end(body);
-}
-
-/** What the agent holds and sees, for people who look into a node. No secrets: sections are named, logins left out. */
-function stateOf(core: AgentCore): object {
-  return {
-    nodeId: core.nodeId,
-    state: core.state,
-    position: core.held.position,
-    epoch: core.epochs.newest?.epoch,
-    leaseHeld: core.lease.isHeld,
-    leaseEndsBootMs: core.lease.endsBootMs,
-    underWay: core.underWay,
-    tasks: [...core.held.tasks.values()].map((work) => ({
-      taskId: work.taskId,
-      service: work.serviceName,
-      slot: work.slot,
-      desired: work.desired,
-      image: work.container.image,
-      address: work.address,
-    })),
-    runs: [...core.runs.all.values()],
-    containers: core.view.containers.map((container) => ({
-      id: container.id,
-      name: container.name,
-      state: container.state,
-    })),
-  };
 }

@@ -4,8 +4,9 @@
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
+import type { HostStreamExit } from "../../core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, type ExecFrame, ExecFrameDecoder } from "../../core/protocol/exec-frames.ts";
-import { type AgentCallsInput, openFrames } from "./agent-calls.ts";
+import type { AgentClient } from "./client.ts";
 
 const FRAME_BYTES = 256 * 1024;
 
@@ -20,10 +21,10 @@ export type HostStream = (
 ) => AsyncGenerator<Uint8Array, void>;
 
 /** Throws `not_supported` where the agent is too old, the error of `input` if that fails, and what the program said unless it ended with 0. */
-export function createHostStream(calls: AgentCallsInput): HostStream {
+export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {
     const what = `run ${argv[0] ?? ""} on ${node.name}`;
-    const socket = await open(calls, node, argv, what);
+    const socket = await open(client, node, argv, what);
     let failure: unknown;
     // not waited for at the end: the input may be silent for long
     void send(socket, input).catch((error: unknown) => {
@@ -51,10 +52,9 @@ export async function drain(output: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const _ of output);
 }
 
-async function open(calls: AgentCallsInput, node: Node, argv: readonly string[], what: string): Promise<Duplex> {
-  const query = new URLSearchParams({ argv: JSON.stringify(argv) });
+async function open(client: AgentClient, node: Node, argv: readonly string[], what: string): Promise<Duplex> {
   try {
-    return await openFrames(calls, node, "agent:host", `/v1/host/stream?${query.toString()}`);
+    return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", `${what}: its agent is too old to copy data`, {
@@ -99,10 +99,7 @@ async function* framesFrom(socket: Duplex): AsyncGenerator<ExecFrame> {
 }
 
 function checkEnd(what: string, payload: Uint8Array): void {
-  const { exitCode, said } = JSON.parse(new TextDecoder().decode(payload)) as {
-    readonly exitCode: number;
-    readonly said: string;
-  };
+  const { exitCode, said } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
   if (exitCode === 0) return;
   const lines = said.split("\n").slice(-4).join("; ");
   throw new DavitError("unavailable", `${what}: ${lines === "" ? `exit code ${exitCode}` : lines}`);

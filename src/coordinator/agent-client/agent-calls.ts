@@ -1,0 +1,57 @@
+// The requests to agents that the API needs: logs, exec and data about the node, each with its time limit.
+
+import type { Duplex } from "node:stream";
+import type { PeerMeasurement } from "../../core/mesh/judge-peer.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { NodeIngressFigures } from "../../core/model/ingress-figures.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
+import type { AgentClient } from "./client.ts";
+
+/** If an agent has not sent its state within this time, it hangs or its node is down. */
+const STATE_TIMEOUT_MS = 10_000;
+/** Shorter than the usual interval of programs that collect metrics. */
+const FIGURES_TIMEOUT_MS = 4_000;
+/** Longer, because a check waits at each step for a peer that does not answer. */
+const MEASURE_TIMEOUT_MS = 30_000;
+
+export type AgentCalls = {
+  /** Calls `onLine` for each line, in order. Resolves at the end of the log, or when `signal` aborts. */
+  logs(
+    node: Node,
+    taskId: string,
+    query: LogQuery,
+    onLine: (line: AgentLogLine) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** A duplex of exec frames (1 byte type, 4 bytes length, payload). */
+  exec(node: Node, taskId: string, query: ExecQuery): Promise<Duplex>;
+  /** The agent's data and state, as JSON. */
+  state(node: Node): Promise<unknown>;
+  /** Traffic of each service through the node's ingress. */
+  ingressFigures(node: Node): Promise<NodeIngressFigures>;
+  /** Counters of the node and its tasks, unchecked. Rejects with `not_found` if the agent is too old. */
+  usage(node: Node): Promise<unknown>;
+  /** Like `logs`, for the requests that the node's ingress has logged. */
+  accessLog(
+    node: Node,
+    query: AgentRequest<"accessLog">["query"],
+    onLine: (line: AgentLogLine) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** The agent's measurements of the connection to a peer. */
+  measurePeer(node: Node, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
+};
+
+export function createAgentCalls(client: AgentClient): AgentCalls {
+  return {
+    logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
+    exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
+    state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
+    ingressFigures: (node) => client.json(node, "ingressFigures", {}, FIGURES_TIMEOUT_MS),
+    usage: (node) => client.json(node, "usage", {}, FIGURES_TIMEOUT_MS),
+    accessLog: (node, query, onLine, signal) => client.lines(node, "accessLog", { query }, onLine, signal),
+    measurePeer: (node, peer, withStream) =>
+      client.json(node, "peers", { query: { peer, stream: withStream ? "1" : "0" } }, MEASURE_TIMEOUT_MS),
+  };
+}

@@ -1,0 +1,37 @@
+// Runs commands as root on a node, through its agent. Upgrades of the agent use it, so nobody has to log in to the node.
+
+import { DavitError } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { HostCommandHead } from "../../core/protocol/agent-api.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import type { AgentClient } from "./client.ts";
+
+const DEFAULT_TIMEOUT_MS = 60_000;
+/** Extra time for an agent that does not answer. Normally the agent stops the command at its timeout. */
+const ANSWER_MS = 10_000;
+
+/** Commands on the node. They reject with `not_supported` if the agent is too old, and with `unavailable` if it does not answer. */
+export function createAgentShell(client: AgentClient, node: Node): HostCommands {
+  return {
+    target: node.name,
+    exec: async (argv, { stdin = "", timeoutMs = DEFAULT_TIMEOUT_MS, onOutput } = {}) => {
+      const head: HostCommandHead = { argv, timeoutMs };
+      const bytes = [`${JSON.stringify(head)}\n`, stdin].map((part) =>
+        typeof part === "string" ? Buffer.from(part) : part,
+      );
+      const result = await client
+        .json(node, "hostCommand", { bytes }, timeoutMs + ANSWER_MS)
+        .catch((cause: unknown) => {
+          throw commandError(`cannot run ${argv[0] ?? ""} on ${node.name}`, cause);
+        });
+      onOutput?.(result.stdout);
+      return result;
+    },
+  };
+}
+
+function commandError(action: string, cause: unknown): unknown {
+  if (!(cause instanceof DavitError)) return cause;
+  if (cause.code === "not_found") return new DavitError("not_supported", `${action}: its agent is too old`, { cause });
+  return cause.code === "unavailable" ? new DavitError("unavailable", `${action}: ${cause.message}`, { cause }) : cause;
+}

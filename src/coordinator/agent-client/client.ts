@@ -1,0 +1,237 @@
+// The HTTP client for all requests to agents. It uses the node's second SSH connection, which is for large data. Each request has its own socket
+// and its own token for the endpoint's scope. Errors say which node did not answer and why.
+
+import { type IncomingMessage, request as httpRequest } from "node:http";
+import type { Duplex } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import {
+  AGENT_ROUTES,
+  type AgentEndpoint,
+  type AgentLine,
+  agentPath,
+  type AgentRequest,
+  type AgentResponse,
+  type AgentScope,
+  type EndpointWith,
+  EXEC_PROTOCOL,
+} from "../../core/protocol/agent-api.ts";
+
+/** If an agent has not sent the headers of a stream within this time, it hangs or its node is down. */
+const HEADERS_TIMEOUT_MS = 10_000;
+/** The agent shortens log lines to less than this. Longer ones come from a faulty agent. */
+const MAX_LINE_CHARS = 1024 * 1024;
+/** The largest response has a command's two outputs of 1 MiB each, and JSON may need six characters for one. */
+const MAX_RESPONSE_CHARS = 16 * 1024 * 1024;
+
+export type AgentClientInput = {
+  readonly dial: (node: Node) => Promise<Duplex>;
+  /** Creates a short-lived token for one node and one scope. */
+  readonly token: (node: Node, scope: AgentScope) => Promise<string>;
+};
+
+/** All methods reject with `not_found` if the agent answers 404, as it does for endpoints that it is too old for, and otherwise with `unavailable`. */
+export type AgentClient = {
+  /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */
+  json<Name extends EndpointWith<"json">>(
+    node: Node,
+    name: Name,
+    request: AgentRequest<Name>,
+    timeoutMs?: number,
+  ): Promise<AgentResponse<Name>>;
+  /** Calls `onLine` for each line, in order. Resolves after the last line, or when `signal` aborts the stream. */
+  lines<Name extends EndpointWith<"lines">>(
+    node: Node,
+    name: Name,
+    request: AgentRequest<Name>,
+    onLine: (line: AgentLine<Name>) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Opens a duplex of exec frames, which the caller must close. */
+  frames<Name extends EndpointWith<"frames">>(node: Node, name: Name, request: AgentRequest<Name>): Promise<Duplex>;
+};
+
+/** The parts that a request to any endpoint can have. */
+type AnyRequest = {
+  readonly taskId?: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly json?: object;
+  readonly bytes?: AgentRequest<"hostCommand">["bytes"];
+};
+
+type Connection = {
+  readonly node: Node;
+  readonly name: AgentEndpoint;
+  readonly socket: Duplex;
+  readonly token: string;
+};
+type Reply = { readonly response: IncomingMessage; readonly upgraded?: Duplex };
+
+export function createAgentClient(input: AgentClientInput): AgentClient {
+  return {
+    json: async <Name extends EndpointWith<"json">>(
+      node: Node,
+      name: Name,
+      request: AnyRequest,
+      timeoutMs?: number,
+    ) => {
+      const connection = await connect(input, node, name);
+      try {
+        const text = send(connection, request).then(({ response }) => readText(node, response));
+        return JSON.parse(await within(node, timeoutMs, text)) as AgentResponse<Name>;
+      } finally {
+        connection.socket.destroy();
+      }
+    },
+    lines: async (node, name, request, onLine, signal) => {
+      const connection = await connect(input, node, name);
+      try {
+        const { response } = await within(node, HEADERS_TIMEOUT_MS, send(connection, request, { signal }));
+        await readLines(node, response, (line) => onLine(JSON.parse(line) as AgentLine<typeof name>), signal);
+      } finally {
+        connection.socket.destroy();
+      }
+    },
+    frames: async (node, name, request) => {
+      const connection = await connect(input, node, name);
+      try {
+        const reply = await within(node, HEADERS_TIMEOUT_MS, send(connection, request, { upgrade: true }));
+        if (reply.upgraded === undefined) throw await statusError(node, reply.response);
+        return reply.upgraded;
+      } catch (error) {
+        connection.socket.destroy();
+        throw error;
+      }
+    },
+  };
+}
+
+/** Signs the token first, so that no socket stays open if signing fails. */
+async function connect(input: AgentClientInput, node: Node, name: AgentEndpoint): Promise<Connection> {
+  const token = await input.token(node, AGENT_ROUTES[name].scope);
+  return { node, name, token, socket: await input.dial(node) };
+}
+
+/** Resolves with the headers of a successful response. If reading the request's own body fails, it rejects with that error. */
+function send(
+  { node, name, socket, token }: Connection,
+  { taskId, query, json, bytes }: AnyRequest,
+  { signal, upgrade = false }: { readonly signal?: AbortSignal; readonly upgrade?: boolean } = {},
+): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    const fail = (cause: unknown): void =>
+      reject(new DavitError("unavailable", `cannot reach the agent of ${node.name}: ${reasonOf(cause)}`, { cause }));
+    const onClose = (): void => fail(new Error("the connection ended"));
+    const sent = httpRequest({
+      method: AGENT_ROUTES[name].method,
+      path: agentPath(name, taskId) + (query === undefined ? "" : `?${new URLSearchParams(query).toString()}`),
+      headers: {
+        host: node.id,
+        authorization: `Bearer ${token}`,
+        ...(upgrade && { connection: "Upgrade", upgrade: EXEC_PROTOCOL }),
+      },
+      createConnection: () => socket,
+      ...(signal && { signal }),
+    });
+    socket.on("close", onClose);
+    sent.on("error", fail);
+    sent.on("response", (response) => {
+      // An error response explains more than the failed write that may follow it.
+      resolve(
+        response.statusCode === 200 ? { response } : statusError(node, response).then((error) => Promise.reject(error)),
+      );
+    });
+    if (upgrade) {
+      sent.on("upgrade", (response, upgraded, head) => {
+        socket.off("close", onClose);
+        if (head.length > 0) upgraded.unshift(head);
+        resolve({ response, upgraded });
+      });
+    }
+    const body = json === undefined ? bytes : [Buffer.from(JSON.stringify(json))];
+    if (body === undefined) sent.end();
+    else pipeline(reportingErrors(body, reject), sent).catch(fail);
+  });
+}
+
+async function* reportingErrors(
+  body: NonNullable<AnyRequest["bytes"]>,
+  onError: (error: unknown) => void,
+): AsyncGenerator<Uint8Array> {
+  try {
+    yield* body;
+  } catch (error) {
+    onError(error);
+    throw error;
+  }
+}
+
+async function within<Result>(node: Node, timeoutMs: number | undefined, work: Promise<Result>): Promise<Result> {
+  if (timeoutMs === undefined) return await work;
+  const { promise: late, reject } = Promise.withResolvers<never>();
+  const message = `cannot reach the agent of ${node.name}: no answer within ${timeoutMs / 1_000} s`;
+  const timer = setTimeout(() => reject(new DavitError("unavailable", message)), timeoutMs);
+  try {
+    return await Promise.race([work, late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+async function statusError(node: Node, response: IncomingMessage): Promise<DavitError> {
+  let message = await readText(node, response);
+  try {
+    const problem = JSON.parse(message) as { message?: string; detail?: string };
+    message = problem.detail ?? problem.message ?? message;
+  } catch {
+    // not JSON, so use the text itself
+  }
+  return new DavitError(
+    response.statusCode === 404 ? "not_found" : "unavailable",
+    `the agent of ${node.name} answered ${response.statusCode ?? 0}: ${message.slice(0, 500)}`,
+  );
+}
+
+/** Reads a response body. If the connection breaks, the error names the node. */
+async function* bodyOf(node: Node, response: IncomingMessage): AsyncGenerator<string> {
+  response.setEncoding("utf8");
+  try {
+    yield* response as AsyncIterable<string>;
+  } catch (cause) {
+    throw new DavitError("unavailable", `the agent of ${node.name} did not finish its answer: ${reasonOf(cause)}`, {
+      cause,
+    });
+  }
+}
+
+async function readText(node: Node, response: IncomingMessage): Promise<string> {
+  let text = "";
+  for await (const chunk of bodyOf(node, response)) {
+    text += chunk;
+    if (text.length > MAX_RESPONSE_CHARS)
+      throw new DavitError("too_large", `the answer of the agent of ${node.name} is larger than 16 MiB`);
+  }
+  return text;
+}
+
+async function readLines(
+  node: Node,
+  response: IncomingMessage,
+  onLine: (line: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  let rest = "";
+  try {
+    for await (const chunk of bodyOf(node, response)) {
+      rest += chunk;
+      const lines = rest.split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) if (line !== "") onLine(line);
+      if (rest.length > MAX_LINE_CHARS)
+        throw new DavitError("too_large", "cannot read the logs: a line is larger than 1 MiB");
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
+}

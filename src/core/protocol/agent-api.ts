@@ -1,0 +1,125 @@
+// The HTTP requests that the coordinator sends to agents. The client and the agent's server both take their types from here, so a mismatch does
+// not compile. Agents of earlier releases serve the same requests: add endpoints and optional fields, and change nothing that exists.
+
+import type { PeerMeasurement } from "../mesh/judge-peer.ts";
+import type { NodeIngressFigures } from "../model/ingress-figures.ts";
+import type { UsageReading } from "../model/usage-counters.ts";
+import type { ImageOffer, KeptAnswer, KeptImages, OfferAnswer } from "./image-calls.ts";
+
+/** A request's token is valid for one of these scopes. */
+export type AgentScope = "agent:logs" | "agent:exec" | "agent:observe" | "agent:host";
+
+/** The value of the `upgrade` header for a connection that carries exec frames. */
+export const EXEC_PROTOCOL = "davit-exec";
+
+type Flag = "0" | "1";
+
+/** `since` is an ISO 8601 time. */
+export type LogQuery = { readonly follow: Flag; readonly tail?: string; readonly since?: string };
+
+export type AgentLogLine = {
+  readonly stream: "stdout" | "stderr";
+  readonly at: string;
+  readonly text: string;
+  readonly attempt: number;
+};
+
+export type ExecQuery = {
+  /** A JSON array. */
+  readonly argv: string;
+  readonly tty: Flag;
+  readonly cols?: string;
+  readonly rows?: string;
+  readonly user?: string;
+  readonly workdir?: string;
+};
+
+/** The first line of the request body of `hostCommand`, as JSON. The rest of the body is the command's standard input. */
+export type HostCommandHead = { readonly argv: readonly string[]; readonly timeoutMs: number };
+export type HostCommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
+
+/** The payload of the exit frame of `hostStream`, as JSON. `said` is the end of the program's standard error. */
+export type HostStreamExit = { readonly exitCode: number; readonly said: string };
+
+type ByteStream = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+/** The parts of each request and its response. A request body is either `json` or `bytes`. */
+type Messages = {
+  taskLogs: {
+    request: { taskId: string; query: LogQuery & { readonly attempt?: string } };
+    lines: AgentLogLine;
+  };
+  accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
+  exec: { request: { taskId: string; query: ExecQuery }; frames: true };
+  /** Only people read the state, so it has no fixed fields. */
+  state: { request: object; json: object };
+  peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
+  ingressFigures: { request: object; json: NodeIngressFigures };
+  usage: { request: object; json: UsageReading };
+  hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
+  hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
+  offerImage: { request: { json: ImageOffer }; json: OfferAnswer };
+  /** The body is a compressed image archive. */
+  loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
+  keepImages: { request: { json: KeptImages }; json: KeptAnswer };
+};
+
+export type AgentEndpoint = keyof Messages;
+
+/** One JSON value, a stream of JSON lines, or an upgraded connection with exec frames. */
+type ResponseFormat = "json" | "lines" | "frames";
+
+export type EndpointWith<Format extends ResponseFormat> = {
+  [Name in AgentEndpoint]: Format extends keyof Messages[Name] ? Name : never;
+}[AgentEndpoint];
+
+export type AgentRequest<Name extends AgentEndpoint> = Readonly<Messages[Name]["request"]>;
+export type AgentResponse<Name extends EndpointWith<"json">> = Messages[Name]["json"];
+export type AgentLine<Name extends EndpointWith<"lines">> = Messages[Name]["lines"];
+
+/** The query as the agent reads it: only the endpoint's parameters exist, and their values are not checked yet. */
+export type QueryReader<Name extends AgentEndpoint> = {
+  readonly get: (name: AgentRequest<Name> extends { query: infer Query } ? keyof Query : never) => string | null;
+};
+
+type Route<Name extends AgentEndpoint> = {
+  readonly method: "GET" | "POST";
+  readonly path: AgentRequest<Name> extends { taskId: string } ? `/v1/tasks/{taskId}/${string}` : `/v1/${string}`;
+  readonly scope: AgentScope;
+};
+
+export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
+  taskLogs: { method: "GET", path: "/v1/tasks/{taskId}/logs", scope: "agent:logs" },
+  accessLog: { method: "GET", path: "/v1/ingress/log", scope: "agent:logs" },
+  exec: { method: "POST", path: "/v1/tasks/{taskId}/exec", scope: "agent:exec" },
+  state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
+  peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
+  ingressFigures: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },
+  usage: { method: "GET", path: "/v1/usage", scope: "agent:observe" },
+  hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
+  hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },
+  offerImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
+  loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
+  keepImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
+};
+
+const TASK_PREFIX = /^\/v1\/tasks\/([0-9a-z]{25})\//;
+
+/** Finds the endpoint of a request. `taskId` is empty if the path has none. */
+export function matchAgentRoute(
+  method: string,
+  path: string,
+): { readonly name: AgentEndpoint; readonly taskId: string } | undefined {
+  const taskId = TASK_PREFIX.exec(path)?.[1] ?? "";
+  const name = (Object.keys(AGENT_ROUTES) as AgentEndpoint[]).find(
+    (candidate) =>
+      AGENT_ROUTES[candidate].method === method &&
+      (taskId !== "" || !AGENT_ROUTES[candidate].path.includes("{taskId}")) &&
+      agentPath(candidate, taskId) === path,
+  );
+  return name === undefined ? undefined : { name, taskId };
+}
+
+export function agentPath(name: AgentEndpoint, taskId = ""): string {
+  return AGENT_ROUTES[name].path.replace("{taskId}", taskId);
+}

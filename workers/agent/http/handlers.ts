@@ -1,0 +1,124 @@
+// Binds each endpoint of the agent's HTTP API to its handler. The types come from the contract, so a missing handler, an unknown query
+// parameter or a wrong response does not compile.
+
+import type { ServerResponse } from "node:http";
+import type { Duplex } from "node:stream";
+import type {
+  AgentEndpoint,
+  AgentRequest,
+  AgentResponse,
+  EndpointWith,
+  QueryReader,
+} from "../../../src/core/protocol/agent-api.ts";
+import type { AgentCore } from "../agent-core.ts";
+import { sendAccessLog } from "./access-log.ts";
+import type { BulkContext } from "./context.ts";
+import { serveExec } from "./exec.ts";
+import { runHostCommand } from "./host-command.ts";
+import { serveHostStream } from "./host-stream.ts";
+import { loadImage } from "./images.ts";
+import { sendLogs } from "./logs.ts";
+import { measurePeers } from "./peers.ts";
+import { readUsage } from "./usage.ts";
+
+/** An authorized request as the server received it. */
+export type ReceivedRequest = {
+  readonly taskId: string;
+  readonly query: URLSearchParams;
+  readonly bytes: AsyncIterable<Uint8Array>;
+  readonly json: () => Promise<unknown>;
+};
+
+/** A handler sees only the parts that the contract gives its request. */
+type RequestOf<Name extends AgentEndpoint> = {
+  readonly [Part in keyof AgentRequest<Name> & keyof ReceivedRequest]: Part extends "query"
+    ? QueryReader<Name>
+    : Part extends "json"
+      ? () => Promise<AgentRequest<Name>[Part]>
+      : ReceivedRequest[Part];
+};
+
+type JsonHandler<Request, Response> = {
+  readonly format: "json";
+  /** True if the request can take long, and so counts towards the limit of open streams. */
+  readonly isLong?: true;
+  readonly handle: (context: BulkContext, request: Request) => Response | Promise<Response>;
+};
+type LinesHandler<Request> = {
+  readonly format: "lines";
+  readonly handle: (context: BulkContext, request: Request, response: ServerResponse) => Promise<void>;
+};
+type FramesHandler<Request> = {
+  readonly format: "frames";
+  readonly handle: (context: BulkContext, request: Request, socket: Duplex, head: Uint8Array) => Promise<void>;
+};
+
+export type Handler =
+  | JsonHandler<ReceivedRequest, object>
+  | LinesHandler<ReceivedRequest>
+  | FramesHandler<ReceivedRequest>;
+
+const HANDLERS: {
+  readonly [Name in AgentEndpoint]: Name extends EndpointWith<"json">
+    ? JsonHandler<RequestOf<Name>, AgentResponse<Name>>
+    : Name extends EndpointWith<"lines">
+      ? LinesHandler<RequestOf<Name>>
+      : FramesHandler<RequestOf<Name>>;
+} = {
+  taskLogs: {
+    format: "lines",
+    handle: (context, { taskId, query }, response) => sendLogs(context, taskId, query, response),
+  },
+  accessLog: { format: "lines", handle: (_context, { query }, response) => sendAccessLog(query, response) },
+  exec: {
+    format: "frames",
+    handle: (context, { taskId, query }, socket, head) => serveExec(context, taskId, query, socket, head),
+  },
+  state: { format: "json", handle: ({ core }) => stateOf(core) },
+  peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
+  ingressFigures: { format: "json", handle: ({ ingress }) => ingress.figures() },
+  usage: { format: "json", handle: readUsage },
+  hostCommand: { format: "json", isLong: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
+  hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
+  offerImage: { format: "json", handle: async ({ images }, { json }) => await images.offer(await json()) },
+  loadImage: {
+    format: "json",
+    handle: async (context, { query, bytes }) => {
+      await loadImage(context, query.get("reference") ?? "", bytes);
+      return {};
+    },
+  },
+  keepImages: { format: "json", handle: async ({ images }, { json }) => await images.keep(await json()) },
+};
+
+/** JSON bodies are not validated: only the coordinator has a token, and it sends them through the same contract. */
+export function handlerOf(name: AgentEndpoint): Handler {
+  return HANDLERS[name] as Handler;
+}
+
+/** What the agent holds and sees, for people who look into a node. No secrets: sections are named, logins left out. */
+function stateOf(core: AgentCore): object {
+  return {
+    nodeId: core.nodeId,
+    state: core.state,
+    position: core.held.position,
+    epoch: core.epochs.newest?.epoch,
+    leaseHeld: core.lease.isHeld,
+    leaseEndsBootMs: core.lease.endsBootMs,
+    underWay: core.underWay,
+    tasks: [...core.held.tasks.values()].map((work) => ({
+      taskId: work.taskId,
+      service: work.serviceName,
+      slot: work.slot,
+      desired: work.desired,
+      image: work.container.image,
+      address: work.address,
+    })),
+    runs: [...core.runs.all.values()],
+    containers: core.view.containers.map((container) => ({
+      id: container.id,
+      name: container.name,
+      state: container.state,
+    })),
+  };
+}
