@@ -1,0 +1,17 @@
+// The status of the coordinator's controllers, which do its background work.
+
+import { z } from "@hono/zod-openapi";
+import { optional, text, time, whole } from "./answer-fields.ts";
+import type { Of } from "./of.ts";
+
+export const controllerStatusSchema = z
+  .object({
+    name: text,
+    state: z.enum(["idle", "running", "stopped"]),
+    /** Absent if the controller has not run yet. While one of its jobs waits for a retry, this is the failure of that job. */
+    lastRun: optional(z.object({ at: time, ok: z.boolean(), error: optional(text) })),
+    /** Consecutive failures. Those that are shown on a volume, a node or an image are not counted. */
+    failures: whole,
+  })
+  .openapi("ControllerStatus");
+export type ControllerStatus = Of<typeof controllerStatusSchema>;
