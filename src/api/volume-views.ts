@@ -1,6 +1,6 @@
 // What the API shows of volumes and networks.
 
-import { mounts } from "../core/commands/deploy-stack.ts";
+import { mounts } from "../core/commands/volume-users.ts";
 import { hindranceOf, isVolume, nodeName } from "../core/commands/volume-deletions.ts";
 import { replicasOf } from "../core/facts/replica-volumes.ts";
 import { copyOf, oldCopiesOf } from "../core/facts/volume-copies.ts";

@@ -3,7 +3,7 @@
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
-import { mounts } from "../core/commands/deploy-stack.ts";
+import { mounts } from "../core/commands/volume-users.ts";
 import type { Removal } from "../core/commands/node-data.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";

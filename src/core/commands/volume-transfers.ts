@@ -12,7 +12,7 @@ import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State, World } from "../model/world.ts";
 import { bestNodeFor, whyNotThere } from "../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
-import { mounts } from "./deploy-stack.ts";
+import { mounts } from "./volume-users.ts";
 import { Draft } from "./draft.ts";
 import { putPin } from "./node-data.ts";
 import { resolveWithData } from "./replica-volumes.ts";

@@ -13,7 +13,7 @@ import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { changesOf } from "../plan/step.ts";
 import { type Command, unchanged } from "./command.ts";
-import { mounts } from "./deploy-stack.ts";
+import { mounts } from "./volume-users.ts";
 import { Draft } from "./draft.ts";
 import { putPin } from "./node-data.ts";
 import { resolveWithData } from "./replica-volumes.ts";

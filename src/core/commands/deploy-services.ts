@@ -1,0 +1,148 @@
+// Creates, updates and removes the services of a stack in a deployment. Pure.
+
+import { DavitError } from "../model/errors.ts";
+import { shortReference } from "../model/image.ts";
+import { isPublishedBy, type PublishedPort } from "../model/published-port.ts";
+import type { Service } from "../model/records.ts";
+import { isJobMode, type ServiceSpec, type StackSpec } from "../model/service-spec.ts";
+import { specHashes } from "../model/spec-hash.ts";
+import type { State } from "../model/world.ts";
+import { canResize } from "../plan/rollout/resize.ts";
+import type { CommandContext } from "./command.ts";
+import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
+import { giveBack, hasAddress } from "./service-address.ts";
+import { applySpec, checkPorts, serviceEvent } from "./services.ts";
+import { keepService } from "./try-again.ts";
+import { currentVersion, specOf, versionRecord } from "./versions.ts";
+import { type Deploy, taken, byName, step } from "./deployment.ts";
+
+export function deployService(deploy: Deploy, spec: ServiceSpec, all: readonly ServiceSpec[]): void {
+  const { state } = deploy;
+  const existing = [...state.service.values()].find((service) => service.name === spec.name);
+  if (existing !== undefined && existing.stack !== spec.stack) {
+    throw taken("service", spec.name, existing.stack);
+  }
+  checkPorts(spec, [...specsOutside(state, deploy.stack), ...all.slice(0, all.indexOf(spec))]);
+  if (existing === undefined) createService(deploy, spec);
+  else if (!updateExisting(deploy, existing, spec))
+    deploy.steps.push(keepService(state, deploy.draft, existing, deploy.context.nowMs));
+}
+
+function createService(deploy: Deploy, spec: ServiceSpec): void {
+  const { context, draft } = deploy;
+  const id = context.newId<"service">();
+  const { nowMs } = context;
+  const record = {
+    id,
+    name: spec.name,
+    ...(spec.stack === undefined ? {} : { stack: spec.stack }),
+    createdAtMs: nowMs,
+    updatedAtMs: nowMs,
+    mode: spec.mode,
+    version: 1,
+    force: 0,
+    isRollback: false,
+    changeReason: "created",
+    ...(hasAddress(spec) ? { address: deploy.nextAddress() } : {}),
+    ...portsOf(deploy, spec),
+    ...(isJobMode(spec.mode) ? { job: { suspended: false, requested: 0 } } : {}),
+  };
+  draft.create("service", record);
+  draft.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+  const chosen = chosenPorts(spec, deploy.ports.get(spec.name) ?? []);
+  const description = [
+    shortReference(spec.template.container.image),
+    renderMode(spec.mode),
+    ...chosen,
+    ...renderRoutes(spec.ingress ?? []),
+  ].join(", ");
+  draft.event(serviceEvent("service.created", record, description));
+  step(deploy, "create", "service", spec.name, description, "service.created");
+}
+
+/** Existing services whose tasks are replaced. */
+export function changedTemplates(state: State, spec: StackSpec, context: CommandContext): ReadonlySet<string> {
+  const changed = new Set<string>();
+  for (const service of state.service.values()) {
+    const next = spec.services.find(({ name }) => name === service.name && service.stack === spec.name);
+    if (next === undefined || isJobMode(next.mode)) continue;
+    const { templateHash } = specHashes(next, context.hash);
+    const before = currentVersion(state, service);
+    if (templateHash !== before.templateHash && !canResize(before.spec.template, next.template))
+      changed.add(service.name);
+  }
+  return changed;
+}
+
+/** False when nothing differs. */
+function updateExisting(deploy: Deploy, service: Service, spec: ServiceSpec): boolean {
+  const { state, context, draft } = deploy;
+  const before = currentVersion(state, service);
+  if (service.mode.kind !== spec.mode.kind) {
+    throw new DavitError(
+      "not_supported",
+      `cannot deploy ${spec.name}: its mode cannot change from ${service.mode.kind} to ${spec.mode.kind}`,
+      {
+        wayOut: `remove the service first (davit service rm ${spec.name}), or give it another name`,
+      },
+    );
+  }
+  const hashes = specHashes(spec, context.hash);
+  const isNew = hashes.hash !== before.hash;
+  const mode = describeMode(service.mode, spec.mode);
+  const force = deploy.restarted.has(spec.name) && !isJobMode(spec.mode);
+  if (!isNew && mode === undefined && !force) return false;
+  const description = joinDifferences([
+    ...(isNew ? describeSpecChange(before.spec, spec) : []),
+    ...(mode === undefined ? [] : [mode]),
+    ...(force ? ["restarted with a service that it depends on"] : []),
+  ]);
+  const change = { isNew, force, reason: description };
+  const next = applySpec(state, draft, addressed(deploy, service, spec), spec, change, context);
+  draft.event(serviceEvent("service.updated", next, description));
+  const isInPlace = canResize(before.spec.template, spec.template);
+  const replaces = force || (hashes.templateHash !== before.templateHash && !isInPlace);
+  step(deploy, "update", "service", spec.name, description, "service.updated", replaces);
+  return true;
+}
+
+/** Describes which port the service got from each range. */
+function chosenPorts({ template }: ServiceSpec, given: readonly PublishedPort[]): readonly string[] {
+  const ranges = template.ports.filter(({ published }) => published.from !== published.to);
+  return given
+    .filter((port) => ranges.some((range) => isPublishedBy(port, range)))
+    .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
+}
+
+/** Gives the service a virtual address if it needs one now, or releases it. */
+function addressed(deploy: Deploy, service: Service, spec: ServiceSpec): Service {
+  const { address, ports: _ports, ...rest } = service;
+  const ported = { ...rest, ...portsOf(deploy, spec) };
+  if (hasAddress(spec)) return { ...ported, address: address ?? deploy.nextAddress() };
+  giveBack(deploy.draft, service);
+  return ported;
+}
+
+function portsOf({ ports }: Deploy, { name }: ServiceSpec): Pick<Service, "ports"> {
+  const given = ports.get(name);
+  return given === undefined ? {} : { ports: given };
+}
+
+export function removeServices(deploy: Deploy, wanted: ReadonlySet<string>): void {
+  const gone = [...deploy.state.service.values()].filter(
+    (service) => service.stack === deploy.stack && !wanted.has(service.name),
+  );
+  for (const service of gone.sort(byName)) {
+    deploy.draft.remove("service", service);
+    giveBack(deploy.draft, service);
+    deploy.draft.event(serviceEvent("service.removed", service, "its tasks stop"));
+    step(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
+  }
+}
+
+/** The services outside of the stack. */
+export function specsOutside(state: State, stack: string): readonly ServiceSpec[] {
+  return [...state.service.values()]
+    .filter((service) => service.stack !== stack)
+    .map((service) => specOf(state, service));
+}

@@ -1,0 +1,70 @@
+// A deployment while it is computed: its inputs, and the steps and events that it has collected. Pure.
+
+import { DavitError } from "../model/errors.ts";
+import type { PublishedPort } from "../model/published-port.ts";
+import type { Network, Volume } from "../model/records.ts";
+import type { NetworkSpec, VolumeSpec } from "../model/service-spec.ts";
+import type { DeployStepView } from "../../contract/stacks.ts";
+import type { State } from "../model/world.ts";
+import type { CommandContext } from "./command.ts";
+import { Draft } from "./draft.ts";
+
+export type Deploy = {
+  readonly state: State;
+  readonly context: CommandContext;
+  readonly draft: Draft;
+  readonly steps: DeployStepView[];
+  readonly stack: string;
+  /** Services that restart because a dependency changes. */
+  readonly restarted: ReadonlySet<string>;
+  readonly nextAddress: () => string;
+  readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
+};
+
+export function taken(noun: string, name: string, owner: string | undefined): DavitError {
+  const whose = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
+  return new DavitError("already_exists", `cannot create ${noun} ${name}: it exists and ${whose}`, {
+    wayOut: `give the stack or the ${noun} another name`,
+  });
+}
+
+/** An external volume or network can belong to anybody, others must belong to this stack. */
+export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
+  return !spec.external && existing.stack !== spec.stack;
+}
+
+export function byName(a: { readonly name: string }, b: { readonly name: string }): number {
+  return a.name < b.name ? -1 : 1;
+}
+
+/** A step on a volume or network, with its event. */
+export function note(
+  deploy: Deploy,
+  kind: "create" | "update" | "remove",
+  noun: "volume" | "network",
+  subject: { readonly id: string; readonly name: string },
+  description: string,
+): void {
+  const done = { create: "created", update: "updated", remove: "removed" }[kind];
+  const message = `${noun} ${subject.name} ${done}${description === "" ? "" : `: ${description}`}`;
+  deploy.draft.event({ type: `${noun}.${done}`, subject: { kind: noun, id: subject.id, name: subject.name }, message });
+  step(deploy, kind, noun, subject.name, description, `${noun}.${done}`);
+}
+
+export function step(
+  deploy: Deploy,
+  kind: DeployStepView["kind"],
+  noun: DeployStepView["subject"]["kind"],
+  name: string,
+  description: string,
+  eventType?: string,
+  replacesTasks = false,
+): void {
+  deploy.steps.push({
+    kind,
+    subject: { kind: noun, name },
+    description,
+    replacesTasks,
+    ...(eventType === undefined ? {} : { eventType }),
+  });
+}
