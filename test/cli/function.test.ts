@@ -1,6 +1,6 @@
 // Functions on the user's machine: bundles, messages about sources and flags, and what the export says.
 
-import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import fc from "fast-check";
@@ -94,6 +94,44 @@ test.each([
   const cli = new Harness({ cwd: project(files) });
   expect(await cli.run("function", "deploy", "a.ts", "--host", "a.test")).toBe(2);
   expect(cli.stderr).toContain(message);
+});
+
+/** Leaves the file `ran` beside itself as soon as it is loaded. */
+const MARK = 'require("node:fs").writeFileSync(`${import.meta.dir}/ran`, "");\nexport const mark = () => 1;';
+const CALLS_MACRO = 'import { mark } from "./mark.ts" with { type: "macro" };\nexport default { fetch: () => mark() };';
+
+test.each([
+  ["stack config"],
+  ["stack config --json"],
+  ["export --kubernetes"],
+  ["deploy --dry-run"],
+  ["function deploy a.ts --host a.test"],
+])("%s does not run the macro of a function, and names its file and line", async (command) => {
+  const compose = "services: {f: {x-davit: {function: ./a.ts}}}";
+  const cwd = project({ "compose.yaml": compose, "a.ts": CALLS_MACRO, "mark.ts": MARK });
+  const cli = new Harness({ cwd });
+  const code = await cli.run(...command.split(" "));
+  expect(existsSync(join(cwd, "ran"))).toBe(false);
+  expect(code).toBe(2);
+  expect(cli.screen).toMatch(/a\.ts(:|",\s+"line": )2\b.*davit does not run macros/s);
+});
+
+test.each([
+  ["a package", "node_modules/dep", 'export { default } from "dep";', CALLS_MACRO],
+  ["a required file", "lib", 'export default require("./lib");', CALLS_MACRO],
+  [
+    "an import with macro:",
+    "lib",
+    'export { default } from "./lib";',
+    CALLS_MACRO.replace(/"\.\/.*;/, '"macro:./mark.ts";'),
+  ],
+])("a macro in %s does not run", async (_, folder, main, index) => {
+  const cwd = project({ "a.ts": main, [`${folder}/index.ts`]: index, [`${folder}/mark.ts`]: MARK });
+  const cli = new Harness({ cwd });
+  const code = await cli.run("function", "deploy", "a.ts", "--host", "a.test");
+  expect(existsSync(join(cwd, folder, "ran"))).toBe(false);
+  expect(code).toBe(2);
+  expect(cli.stderr).toMatch(new RegExp(`${folder}/index.ts:2:.*davit does not run macros`));
 });
 
 test.each([

@@ -27,7 +27,12 @@ describe("in a project's folder", () => {
     ".env.development": "TAG=development\nDAVIT_HOST=elsewhere\n",
     ".env.production": "TAG=production\nDAVIT_HOST=elsewhere\n",
     "release.env": "TAG=release\nHASH=none\nPASSWORD=none\n",
-    "bunfig.toml": 'preload = ["./setup.js"]\n',
+    "bunfig.toml":
+      'preload = ["./setup.js"]\n[serve.static]\nplugins = ["./setup.js"]\n[macros]\nword = { word = "./setup.js" }\n',
+    "function.yaml": "services: {hello: {x-davit: {function: ./hello/hello.js}}}",
+    "hello/hello.js": 'import { word } from "word";\nexport default { fetch: () => new Response(word()) };',
+    "hello/tsconfig.json": "{}",
+    "node_modules/word/index.js": 'export const word = () => "hello";',
     "setup.js": script("bunfig.toml"),
     "package.json": '{ "type": "module", "imports": { "#setup": "./setup.js" } }',
     "tsconfig.json": '{ "compilerOptions": { "paths": { "*": ["./setup.js"] } } }',
@@ -63,6 +68,12 @@ describe("in a project's folder", () => {
   test("a command reads the file of --env-file instead of .env", async () => {
     const argv = [BINARY, "stack", "config", "--env-file", "release.env"] as const;
     expect((await runCommand(argv, { cwd: folder, env })).stdout).toContain("example/app:release");
+  });
+
+  test("a command bundles a function without the preload, plugins and macros of bunfig.toml", async () => {
+    const result = await runCommand([BINARY, "stack", "config", "-f", "function.yaml"], { cwd: folder, env });
+    expect(result).toMatchObject({ exitCode: 0, stderr: "" });
+    expect(existsSync(ran)).toBe(false);
   });
 
   test("the coordinator runs none of the project's code and takes no settings from it", async () => {

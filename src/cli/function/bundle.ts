@@ -11,6 +11,9 @@ import { portable, type SourceMap } from "./portable.ts";
 /** `sources`: absolute paths of the files that were read, as far as they are known. */
 export type Bundled = Bundle & { readonly sources: readonly string[] };
 
+/** By default the bundler runs macros, with the user's rights. Bun's types lack this option. */
+const WITHOUT_MACROS = { macros: false } as const;
+
 /** `path` is absolute. Messages name files relative to `cwd`. Never rejects for what a file holds. */
 export async function bundleFunction(path: string, cwd: string): Promise<Bundled> {
   const refused = (fault: string, sources = [path]): Bundled => {
@@ -65,6 +68,7 @@ function faultOfSource(path: string): string | undefined {
 /** Nothing is minified: programs and stack traces use the names of classes and functions. */
 function build(entry: string): Promise<Bun.BuildOutput> {
   return Bun.build({
+    ...WITHOUT_MACROS,
     entrypoints: [entry],
     target: "bun",
     format: "esm",
@@ -101,10 +105,12 @@ async function filesOf(
 }
 
 function messageOf({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {
-  const message = text.replace(
-    'Maybe you need to "bun install"?',
-    "Install the package first, for example with npm install",
-  );
+  const message = text
+    .replace('Maybe you need to "bun install"?', "Install the package first, for example with npm install")
+    .replace(
+      /^Macros are disabled$/,
+      "davit does not run macros, because they would run on this machine: use an ordinary import, or bundle the function with bun build --target bun and deploy the result",
+    );
   if (position === null) return { message };
   return { at: { file: relative(cwd, resolve(position.file)), line: position.line, column: position.column }, message };
 }
