@@ -138,6 +138,99 @@ test("a service with build and no image needs --build once, which builds for the
   );
 });
 
+const TAG = "registry.test/web:latest";
+const BUILDS_WEB = `name: shop\nservices:\n  web: {build: ., image: '${TAG}'}\n`;
+const pinned = (digit: string, name = TAG) => `${name}@sha256:${digit.repeat(64)}`;
+
+/** A user whose docker command pushes to a registry. `build("a")` deploys an image whose digest is all "a". */
+async function registryUser(compose = BUILDS_WEB) {
+  const made = await user();
+  const { cwd, run, client } = made;
+  const edit = (text: string) => writeFileSync(join(cwd, "compose.yaml"), text);
+  edit(compose);
+  const script = '#!/bin/sh\necho "$BUILDX_NO_DEFAULT_ATTESTATIONS $@" >> calls\n[ $1 != push ] || /bin/cat pushed';
+  writeFileSync(join(cwd, "docker"), script, { mode: 0o755 });
+  const build = (digit: string) => {
+    writeFileSync(join(cwd, "pushed"), `0a1b2c: Pushed\nlatest: digest: sha256:${digit.repeat(64)} size: 528\n`);
+    return run(["deploy", "--build", "--detach"]);
+  };
+  const images = async () =>
+    Object.fromEntries((await client("GET /v1/services", { stack: "shop" })).map(({ name, image }) => [name, image]));
+  return { ...made, edit, build, images };
+}
+
+test("--build deploys the digest that it pushed to a registry, and a rollback returns to the one before", async () => {
+  const { build, imageIn, run } = await registryUser();
+  await build("a");
+  expect(await imageIn("shop")).toBe(pinned("a"));
+  expect((await build("a")).stdout).toContain("nothing to change");
+  expect((await build("b")).stdout).toContain(`${TAG}@aaaaaaaaaaaa → ${TAG}@bbbbbbbbbbbb`);
+  expect(await imageIn("shop")).toBe(pinned("b"));
+  await run(["service", "rollback", "shop_web", "--detach"]);
+  expect(await imageIn("shop")).toBe(pinned("a"));
+  expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
+});
+
+test("a deployment without --build keeps the pushed digest until the file names another image", async () => {
+  const { build, edit, imageIn, run } = await registryUser();
+  await build("a");
+  const again = await run(["deploy", "--detach"]);
+  expect(again.stdout).toContain("nothing to change");
+  expect(again.stderr).toContain(`web: keeps the image that is deployed, ${TAG}@aaaaaaaaaaaa; use --build`);
+  expect((await run(["deploy", "--build", "--dry-run"])).stdout).toContain("nothing to change");
+  edit(BUILDS_WEB.replace("build: .", "build: ., environment: [A=1]"));
+  await run(["deploy", "--detach"]);
+  expect(await imageIn("shop")).toBe(pinned("a"));
+  edit(BUILDS_WEB.replace("latest", "v2"));
+  await run(["deploy", "--detach"]);
+  expect(await imageIn("shop")).toBe("registry.test/web:v2");
+});
+
+test("a service that was deployed with a tag alone keeps it until the next --build", async () => {
+  const { build, imageIn, run } = await registryUser();
+  await run(["deploy", "--detach"]);
+  expect(await imageIn("shop")).toBe(TAG);
+  expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
+  await build("a");
+  expect(await imageIn("shop")).toBe(pinned("a"));
+});
+
+test("all services that name a built image get its digest, also by another spelling or tag, and when they are added later", async () => {
+  const compose = `${BUILDS_WEB.replace("build: .", "build: {tags: [team/web:2]}")}  worker: {image: registry.test/web}\n  tagged: {image: team/web:2}\n  other: {image: team/web:1}\n`;
+  const { build, edit, images, run } = await registryUser(compose);
+  await build("a");
+  edit(`${compose}  later: {image: '${TAG}'}\n`);
+  await run(["deploy", "--detach"]);
+  expect(await images()).toEqual({
+    shop_web: pinned("a"),
+    shop_worker: pinned("a", "registry.test/web"),
+    shop_tagged: pinned("a", "team/web:2"),
+    shop_other: "team/web:1",
+    shop_later: pinned("a"),
+  });
+});
+
+test("an image that the cluster stores under a registry's name replaces the pushed digest", async () => {
+  const { build, push, imageIn, run } = await registryUser();
+  await build("a");
+  const { reference } = await push(version("a"), "--name", TAG);
+  await run(["deploy", "--detach"]);
+  expect(await imageIn("shop")).toBe(reference);
+});
+
+test("an image for a registry is built for the nodes' platform, without attestations that change its digest each time", async () => {
+  const { build, cwd } = await registryUser();
+  await build("a");
+  expect(readFileSync(join(cwd, "calls"), "utf8")).toContain(`1 build --tag ${TAG} --platform linux/amd64 ${cwd}\n`);
+});
+
+test("--build deploys the tag with a warning if docker push prints no digest", async () => {
+  const { build, imageIn } = await registryUser();
+  await build("a");
+  expect((await build("?")).stderr).toContain(`warning: web: docker push printed no digest for ${TAG}`);
+  expect(await imageIn("shop")).toBe(TAG);
+});
+
 test("an image is removed right after its stack, while nodes still have its containers", async () => {
   const { push, run, deployed, backend, client } = await user();
   await push(version("a"));

@@ -249,8 +249,14 @@ test("deploy --build has the user's own docker build and push the image, and the
   const image = `${lab.registry}/built:v1`;
   const context = mkdtempSync(join(lab.directory, "build-"));
   writeFileSync(join(context, "Dockerfile"), `FROM ${shop.image("v1")}\nARG COLOUR\nENV WEB_VERSION=$COLOUR\n`);
-  const build = { context: ".", args: { COLOUR: "green" } };
-  const web = { image, build, ports: ["8300:8080"], "x-davit": { health: { http: { port: 8080, path: "/" } } } };
+  const build = { context: ".", args: ["COLOUR"] };
+  const web = {
+    image,
+    build,
+    stop_grace_period: "1s",
+    ports: ["8300:8080"],
+    "x-davit": { health: { http: { port: 8080, path: "/" } } },
+  };
   writeFileSync(join(context, "compose.yaml"), JSON.stringify({ services: { web } }));
   // the user's engine is that of a host here, which has the files at the same path
   writeFileSync(join(context, "docker"), `#!/bin/sh\nexec ssh -F ${lab.directory}/ssh/config n1 docker "$@"\n`, {
@@ -261,9 +267,14 @@ test("deploy --build has the user's own docker build and push the image, and the
     `mkdir -p ${context} && cat > ${context}/Dockerfile <<'EOF'\n${readFileSync(join(context, "Dockerfile"), "utf8")}EOF`,
   );
   const env = { PATH: `${context}:${process.env["PATH"]}` };
-  await cluster.coordinator.must(["deploy", "--build", "--name", "built"], { cwd: context, env });
-  const [task] = await shop.tasks("web");
-  expect(await fetchPage(cluster, task?.node ?? "", 8300)).toContain("version=green");
+  const deployColour = (COLOUR: string, ...flags: string[]) =>
+    cluster.coordinator.must(["deploy", "--name", "built", ...flags], { cwd: context, env: { ...env, COLOUR } });
+  await deployColour("green", "--build");
+  expect(await fetchPage(cluster, "n1", 8300)).toContain("version=green");
+  await deployColour("blue", "--build");
+  expect(await fetchPage(cluster, "n1", 8300)).toContain("version=blue");
+  expect(await deployColour("blue", "--build")).toContain("nothing to change");
+  expect(await deployColour("blue")).toContain("nothing to change");
   await shop.remove();
   rmSync(context, { recursive: true, force: true });
 });

@@ -66,6 +66,12 @@ export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap
       wayOut: "run davit upgrade",
     });
   });
+  return await nodePlatforms(context);
+}
+
+/** The nodes by platform, such as "linux/amd64". Works with a coordinator that cannot store images, too. */
+export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
+  const client = await context.client();
   const nodes = (await client("GET /v1/nodes")).filter(({ platform }) => platform.arch !== "");
   return Map.groupBy(nodes, ({ platform }) => `${platform.os}/${platform.arch}`);
 }

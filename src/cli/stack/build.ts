@@ -5,11 +5,22 @@ import { spawn } from "node:child_process";
 import { listIfKnown } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { isClusterImage, normalName } from "../../core/model/image.ts";
+import { isClusterImage, normalName, shortDigest, splitDigest } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, note } from "../context.ts";
+import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
+
+type Built = {
+  /** What the services' specifications call the image. */
+  readonly image: string;
+  /** The digests of what was pushed to registries, by normalized name; undefined if docker printed none. */
+  readonly digests?: ReadonlyMap<string, string | undefined>;
+};
+
+/** BuildKit's default attestations contain the time of the build, so each build of the same sources would get another digest. */
+const REPRODUCIBLE = { BUILDX_NO_DEFAULT_ATTESTATIONS: "1" } as const;
 
 /** The stack with exactly the images that were built. Without `build` it only says which images are used instead. */
 export async function buildImages(
@@ -23,20 +34,42 @@ export async function buildImages(
   const stored = (await listIfKnown(client("GET /v1/images"))).filter(
     (image) => image.isCurrent && (image.stack ?? stack.name) === stack.name,
   );
+  const isStored = (image: string): boolean => stored.some(({ name }) => name === normalName(image));
+  const deployed = await client("GET /v1/services", { stack: stack.name });
   const images = new Map<string, string>();
+  const pushed = new Map<string, string | undefined>();
   for (const spec of builds) {
-    const isStored = stored.some(({ name }) => name === normalName(spec.image));
-    const image = flags.build
-      ? await build(context, stack.name, spec, { ...flags, isStored })
-      : notBuilt(context, spec, isStored);
+    const kept = deployedDigest(deployed, `${stack.name}_${spec.service}`, spec.image);
+    const { image, digests } = flags.build
+      ? await build(context, stack.name, spec, { ...flags, isStored: isStored(spec.image) })
+      : notBuilt(context, spec, isStored(spec.image), kept);
     images.set(spec.image, image);
+    for (const [name, digest] of digests ?? []) pushed.set(name, digest);
   }
+  // the coordinator resolves the names of stored images
+  const inRegistries = new Set(
+    builds
+      .flatMap(registryNames)
+      .filter((name) => !isStored(name))
+      .map(normalName),
+  );
+  const imageOf = (service: string, image: string): string => {
+    const name = normalName(image);
+    if (!inRegistries.has(name) || splitDigest(image).digest !== undefined) return images.get(image) ?? image;
+    const digest = pushed.has(name) ? pushed.get(name) : deployedDigest(deployed, service, image);
+    return digest === undefined ? image : `${image}@${digest}`;
+  };
   const services = stack.services.map((service) => {
     const { container } = service.template;
-    const image = images.get(container.image) ?? container.image;
+    const image = imageOf(service.name, container.image);
     return { ...service, template: { ...service.template, container: { ...container, image } } };
   });
   return { ...stack, services };
+}
+
+/** The names under which a build is pushed to registries. */
+function registryNames({ image, tags }: BuildSpec): readonly string[] {
+  return [image, ...tags].filter(namesRegistry);
 }
 
 /** "team/app" is on Docker Hub. Nobody can push a name without a slash anywhere. */
@@ -44,24 +77,33 @@ function namesRegistry(image: string): boolean {
   return image.includes("/") && !isClusterImage(image);
 }
 
-function notBuilt(context: CliContext, { service, image }: BuildSpec, isStored: boolean): string {
+function notBuilt(
+  context: CliContext,
+  { service, image }: BuildSpec,
+  isStored: boolean,
+  kept: string | undefined,
+): Built {
   if (isStored) note(context, `${service}: uses the image that was sent last; use --build to build it again`);
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
       wayOut: "run the same command with --build",
     });
+  else if (kept !== undefined && namesRegistry(image) && splitDigest(image).digest === undefined)
+    note(
+      context,
+      `${service}: keeps the image that is deployed, ${shortDigest(`${image}@${kept}`)}; use --build to build it again`,
+    );
   else
     note(context, `warning: ${service}: nodes pull ${image} from its registry; use --build to build and push it first`);
-  return image;
+  return { image };
 }
 
-/** Resolves with what the services' specifications call the image. */
 async function build(
   context: CliContext,
   stack: string,
   spec: BuildSpec,
   { dryRun, isStored }: { readonly dryRun: boolean; readonly isStored: boolean },
-): Promise<string> {
+): Promise<Built> {
   const { service } = spec;
   const hasRegistry = namesRegistry(spec.image);
   const image = hasRegistry ? spec.image : normalName(spec.image);
@@ -76,23 +118,33 @@ async function build(
   if (dryRun) {
     note(
       context,
-      `${service}: would build ${image} from ${spec.context} and ${hasRegistry ? "push it" : "send it to the cluster"}`,
+      `${service}: would build ${image} from ${spec.context} and ${hasRegistry ? "push it" : "send it to the cluster"}; a changed image would replace tasks, which the plan does not show`,
     );
-    return image;
+    return { image };
   }
-  const { clusterPlatforms, describePushed, pushLocalImage } = await import("../image/push.ts");
+  const { clusterPlatforms, describePushed, nodePlatforms, pushLocalImage } = await import("../image/push.ts");
   // on a laptop of another architecture, the default would not run on any node
-  const [platform, ...others] = hasRegistry ? [] : (await clusterPlatforms(context)).keys();
+  const [platform, ...others] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
   const forNodes = platform === undefined || others.length > 0 ? {} : { platform };
   note(context, `${service}: building ${image}`);
   await docker(context, "build", service, renderBuildArguments({ ...forNodes, ...spec, image }), spec.dockerfileInline);
-  for (const name of [image, ...spec.tags].filter(namesRegistry)) {
-    note(context, `${service}: pushing ${name}`);
-    await docker(context, "push", service, ["push", name]);
-  }
+  const digests = new Map<string, string | undefined>();
+  for (const name of registryNames(spec)) digests.set(normalName(name), await pushToRegistry(context, service, name));
   const [pushed] = hasRegistry ? [] : await pushLocalImage(context, image, { stack });
   if (pushed !== undefined) note(context, `${service}: ${describePushed(pushed)}`);
-  return pushed?.reference ?? image;
+  return { image: pushed?.reference ?? image, digests };
+}
+
+/** Resolves with the digest. Other programs that are installed as `docker` may print none. */
+async function pushToRegistry(context: CliContext, service: string, name: string): Promise<string | undefined> {
+  note(context, `${service}: pushing ${name}`);
+  const digest = parsePushedDigest(await docker(context, "push", service, ["push", name]));
+  if (digest === undefined)
+    note(
+      context,
+      `warning: ${service}: docker push printed no digest for ${name}, so davit deploys the tag, and nodes may keep running an older image; give each build a new tag`,
+    );
+  return digest;
 }
 
 /** The arguments for `docker`. An inline Dockerfile is passed on standard input. Pure. */
@@ -125,21 +177,26 @@ function dockerfilePath(context: string, dockerfile: string | undefined): string
   return `${context}/${dockerfile}`;
 }
 
-/** Runs docker with its output on standard error, because standard output is for the plan. Rejects with `engine_failed` unless it exits with 0. */
+/** Runs docker with its output on standard error, because standard output is for the plan. Resolves with the standard output of a push. Rejects with `engine_failed` unless it exits with 0. */
 function docker(
   context: CliContext,
-  what: string,
+  what: "build" | "push",
   service: string,
   argv: readonly string[],
   input?: string,
-): Promise<void> {
+): Promise<string> {
   return new Promise((resolve, reject) => {
     const fail = (reason: string, wayOut: string): void =>
       reject(new DavitError("engine_failed", `cannot ${what} ${service}: ${reason}; nothing was deployed`, { wayOut }));
     const child = spawn("docker", [...argv], {
       cwd: context.cwd,
-      env: Object.fromEntries(Object.entries(context.env)),
-      stdio: [input === undefined ? "ignore" : "pipe", 2, 2],
+      env: { ...REPRODUCIBLE, ...context.env },
+      stdio: [input === undefined ? "ignore" : "pipe", what === "push" ? "pipe" : 2, 2],
+    });
+    let output = "";
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
+      output += text;
+      context.process.stderr.write(text);
     });
     child.on("error", (error) => {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
@@ -149,7 +206,7 @@ function docker(
       );
     });
     child.on("close", (code, signal) => {
-      if (code === 0) resolve();
+      if (code === 0) resolve(output);
       else
         fail(
           `docker ${argv[0] ?? ""} ended with ${code === null ? `signal ${signal}` : `code ${code}`}`,

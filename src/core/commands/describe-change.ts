@@ -4,7 +4,7 @@
 import { spanOf } from "../facts/rollouts.ts";
 import { BUNDLE_FOLDER } from "../model/function.ts";
 import { isSame } from "../model/canonical.ts";
-import { shortReference } from "../model/image.ts";
+import { shortDigest, shortReference } from "../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../model/ingress.ts";
 import type { Mount } from "../model/mounts.ts";
 import type { PortSpec, ServiceMode, ServiceSpec } from "../model/service-spec.ts";
@@ -113,7 +113,7 @@ function shortName(path: string): string {
 
 function show(value: unknown): string {
   if (value === undefined) return "none";
-  const text = typeof value === "string" ? shortReference(value) : JSON.stringify(value);
+  const text = typeof value === "string" ? shortDigest(shortReference(value)) : JSON.stringify(value);
   return text.length > MAX_VALUE ? `${text.slice(0, MAX_VALUE)}…` : text;
 }
 

@@ -75,6 +75,17 @@ export function shortReference(image: string): string {
   return isClusterImage(image) ? image.slice(PREFIX.length).replace(/-([0-9a-f]{12})[0-9a-f]{20}$/, "@$1") : image;
 }
 
+/** Splits "team/app:1@sha256:…" into the name with its tag, and the digest. */
+export function splitDigest(image: string): { readonly name: string; readonly digest: string | undefined } {
+  const [name = "", digest] = image.split("@");
+  return { name, digest };
+}
+
+/** Shortens a registry's digest as `shortReference` does for stored images: "team/app:1@0a1b2c3d4e5f". */
+export function shortDigest(image: string): string {
+  return image.replace(/@sha256:([0-9a-f]{12})[0-9a-f]{52}$/, "@$1");
+}
+
 export function hexOf(digest: string): string {
   return digest.slice(digest.indexOf(":") + 1);
 }
