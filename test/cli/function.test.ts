@@ -122,7 +122,7 @@ test.each([
   [
     "an import with macro:",
     "lib",
-    'export { default } from "./lib";',
+    'export { default } from "./lib/index.ts";',
     CALLS_MACRO.replace(/"\.\/.*;/, '"macro:./mark.ts";'),
   ],
 ])("a macro in %s does not run", async (_, folder, main, index) => {
