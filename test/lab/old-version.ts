@@ -1,4 +1,4 @@
-// The first released davit, built from this repository's own history. Kept in the cache that all labs share.
+// Released versions of davit, built from this repository's own history. Kept in the cache that all labs share.
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -6,25 +6,26 @@ import { mustRun, runCommand } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
-/** Version 0.1.0. */
-const COMMIT = "ab41e1c";
+const COMMITS = { "0.1.0": "ab41e1c", "0.2.0": "1ef3ebc" } as const;
 
-/** Path of its binary. OLD_DAVIT names one that is there already. */
-export async function buildOldVersion(): Promise<string> {
-  const given = process.env["OLD_DAVIT"];
+/** Path of the binary of a release. A variable such as OLD_DAVIT_0_2_0 names one that is there already. */
+export async function buildOldVersion(version: keyof typeof COMMITS): Promise<string> {
+  const variable = `OLD_DAVIT_${version.replaceAll(".", "_")}`;
+  const given = process.env[variable];
   if (given !== undefined) return given;
-  const binary = join(CACHE, `davit-${COMMIT}`);
+  const commit = COMMITS[version];
+  const binary = join(CACHE, `davit-${commit}`);
   if (existsSync(binary)) return binary;
-  const found = await runCommand(["git", "-C", ROOT, "cat-file", "-e", `${COMMIT}^{commit}`]);
+  const found = await runCommand(["git", "-C", ROOT, "cat-file", "-e", `${commit}^{commit}`]);
   if (found.exitCode !== 0)
     throw new Error(
-      `upgrades are tested from commit ${COMMIT}, which this clone lacks: fetch the whole history (git fetch --unshallow), or name a binary of it with OLD_DAVIT`,
+      `upgrades are tested from commit ${commit}, which this clone lacks: fetch the whole history (git fetch --unshallow), or name a binary of it with ${variable}`,
     );
   mkdirSync(CACHE, { recursive: true });
   // two files of tests may need it at once
-  const source = mkdtempSync(join(CACHE, `source-${COMMIT}-`));
+  const source = mkdtempSync(join(CACHE, `source-${commit}-`));
   try {
-    await mustRun(["sh", "-c", `git -C "$1" archive ${COMMIT} | tar -x -C "$2"`, "archive", ROOT, source]);
+    await mustRun(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
     if (hasItsPackages(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
     else await mustRun(["npm", "ci", "--no-audit", "--no-fund"], { cwd: source, timeoutMs: 600_000 });
     const bun = join(source, "node_modules", ".bin", "bun");

@@ -28,6 +28,7 @@ import { createSystemRandom } from "../../src/system/random.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { modelMeter } from "../fakes/model-usage.ts";
 import { silentLog } from "../fakes/silent-log.ts";
+import { writeBlobs } from "./recorded-files.ts";
 
 export type Recorded = { readonly atMs: number; readonly registry: string };
 
@@ -45,13 +46,19 @@ async function unreachable(): Promise<never> {
   throw new DavitError("unavailable", "no node can be reached here");
 }
 
-export type Opened = { readonly client: DavitClient; readonly socketPath: string; readonly state: State };
+export type Opened = {
+  readonly client: DavitClient;
+  readonly socketPath: string;
+  readonly state: State;
+  readonly unseal: (sealed: string) => string;
+};
 
 /** Opens a copy of a release's data, at the time when it was recorded. */
 export async function openRecorded(release: string): Promise<Opened> {
   const dataDir = mkdtempSync(join(tmpdir(), "davit-released-"));
   for (const name of ["davit.db", "secret.key"])
     writeFileSync(join(dataDir, name), recorded(release, name), { mode: 0o600 });
+  writeBlobs(join(import.meta.dirname, release), dataDir);
   const clock = new FakeClock((recordedJson(release, "recorded.json") as Recorded).atMs);
   const random = createSystemRandom();
   const ports = { clock, random, hasher: createHasher(), nextTick: createCalendar(), log: silentLog };
@@ -115,5 +122,5 @@ export async function openRecorded(release: string): Promise<Opened> {
     await store.close();
     rmSync(dataDir, { recursive: true, force: true });
   });
-  return { client: createClient({ kind: "socket", socketPath }), socketPath, state: queue.state };
+  return { client: createClient({ kind: "socket", socketPath }), socketPath, state: queue.state, unseal: opened };
 }

@@ -1,20 +1,24 @@
-// Records what a release stores and offers, so that later versions can be held against it: see released.test.ts. A cluster of two lab hosts
+// Records what a release stores and offers, so that later versions can be held against it: see released.test.ts. A cluster of lab hosts
 // gets one record of every kind; then its data, its answers, its OpenAPI document and its commands are saved in a folder of their own.
 // Usage, as root, once for each release: bun test/released/record.ts BINARY FOLDER
 // FOLDER/project is there already: the Compose project of the release before, with what is new in it.
 
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { Database } from "bun:sqlite";
 import type { RolloutView } from "../../src/contract/rollouts.ts";
+import type { VolumeView } from "../../src/contract/volumes.ts";
 import { acmeServerOf, startAcmeServer } from "../lab/acme-server.ts";
 import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../lab/cluster.ts";
 import { testLab } from "../lab/lab.ts";
 import { mustRun } from "../lab/run-command.ts";
+import { SECRETS, writeBlobs } from "./recorded-files.ts";
 
 const FILES = ["davit.db", "secret.key"] as const;
+/** Larger layers would bloat the repository. Their images are recorded as after a restore: without layers. */
+const MAX_BLOB_BYTES = 64 * 1024;
 
 const [binary, folder] = process.argv.slice(2);
 if (binary === undefined || folder === undefined) throw new Error("usage: bun test/released/record.ts BINARY FOLDER");
@@ -28,7 +32,7 @@ const dataDir = mkdtempSync(join(lab.directory, "data-"));
 const recorded = new CoordinatorProcess(dataDir, options, binary);
 try {
   await fill(recorded);
-  await lab.down();
+  await leaveUnfinished(recorded);
   await freeAddress(recorded);
 } finally {
   await recorded.stop();
@@ -58,6 +62,8 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   const user = ["--username", "reader", "--password-stdin"];
   await coordinator.must(["registry", "login", lab.registry, ...user], { stdin: "secret" });
   await ownCertificate(coordinator);
+  await pushImages(coordinator);
+  await coordinator.must(["secret", "create", "smtp_password", "-"], { stdin: SECRETS.smtp_password });
   await run("node", "label", "n1", "rack=a");
   await run("token", "create", "release", "--role", "deployer", "--stack", "shop");
   await run("token", "create", "old", "--role", "viewer");
@@ -74,6 +80,42 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   await waitUntil("the certificate of shop.example.com is there", 60_000, async () =>
     (await run("certificate", "ls", "--json")).includes('"valid"'),
   );
+  await run("volume", "backup", "shop_dumps");
+  await run("volume", "backup", "shop_dumps", "--verify");
+  await waitUntil("the second copies are complete", 120_000, async () => {
+    const volumes = await coordinator.get<readonly VolumeView[]>("/v1/volumes");
+    return volumes.filter(({ copy }) => copy?.at !== undefined).length === 2;
+  });
+  const old = { services: { db: { image: `${lab.registry}/web:v1`, volumes: ["data:/data"] } }, volumes: { data: {} } };
+  await coordinator.must(["deploy", "-f", "-", "--name", "old"], { stdin: JSON.stringify(old) });
+  await run("stack", "rm", "old");
+  await lab.add("n3", "ready");
+  await lab.localApt("n3");
+  await joinNodes(lab, coordinator, ["n3"]);
+}
+
+/** Pushes `app:1`, which a service runs, and `notes:1`, which is small enough to be recorded with its layer. */
+async function pushImages(coordinator: CoordinatorProcess): Promise<void> {
+  const web = `${lab.registry}/web:v1`;
+  await lab.on("n1", `docker pull -q ${web} && docker tag ${web} app:1`);
+  await lab.on("n1", "echo notes > notes && tar -c notes | docker import - notes:1");
+  for (const name of ["app:1", "notes:1"]) {
+    const archive = join(dataDir, "image.tar");
+    const saved = await fetch(`http://engine/images/${name}/get`, { unix: lab.engineSocket("n1") });
+    writeFileSync(archive, await saved.bytes());
+    await coordinator.must(["image", "push", archive]);
+  }
+}
+
+/** Starts a move, a deletion and a removal. Their records stay, because the hosts are destroyed before the work is done. */
+async function leaveUnfinished(coordinator: CoordinatorProcess): Promise<void> {
+  const { nodes } = await coordinator.get<VolumeView>("/v1/volumes/shop_data");
+  // the latency makes the move take longer than the hosts live
+  await lab.shape("n1", 300);
+  await coordinator.must(["volume", "move", "shop_data", nodes.includes("n1") ? "n2" : "n1", "--detach"]);
+  await lab.down();
+  await coordinator.must(["volume", "rm", "old_data", "--detach"]);
+  await coordinator.must(["node", "rm", "n3", "--force", "--yes"]);
 }
 
 /** The address of a service that is gone stays taken while there are nodes that have not heard of it. */
@@ -96,6 +138,10 @@ function saveData(from: string): void {
   database.run("PRAGMA wal_checkpoint(TRUNCATE)");
   database.close();
   for (const name of FILES) save(name, readFileSync(join(from, name)));
+  const blobs = readdirSync(join(from, "images"))
+    .map((name) => [name, readFileSync(join(from, "images", name))] as const)
+    .filter(([, content]) => content.length <= MAX_BLOB_BYTES);
+  saveJson("blobs.json", Object.fromEntries(blobs.map(([name, content]) => [name, content.toString("base64")])));
   saveJson("recorded.json", { atMs: Date.now(), registry: lab.registry });
 }
 
@@ -103,6 +149,7 @@ function saveData(from: string): void {
 async function saveAnswers(from: string, program: string): Promise<void> {
   const copy = mkdtempSync(join(tmpdir(), "davit-record-"));
   for (const name of FILES) cpSync(join(from, name), join(copy, name));
+  writeBlobs(folder ?? "", copy);
   const coordinator = new CoordinatorProcess(copy, options, program);
   await coordinator.start();
   try {
@@ -122,7 +169,14 @@ async function saveAnswers(from: string, program: string): Promise<void> {
 
 /** Every path that answers with plain JSON from the data alone, for each thing that there is. */
 async function readablePaths(coordinator: CoordinatorProcess, paths: readonly string[]): Promise<readonly string[]> {
-  const named: Readonly<Record<string, string>> = { stacks: "name", services: "name", nodes: "name", jobs: "name" };
+  const named: Readonly<Record<string, string>> = {
+    stacks: "name",
+    services: "name",
+    nodes: "name",
+    jobs: "name",
+    volumes: "name",
+    secrets: "name",
+  };
   const found = ["/v1/audit"];
   for (const [list, key] of Object.entries(named)) {
     const items = await coordinator.get<Readonly<Record<string, readonly Readonly<Record<string, string>>[]>>>(
@@ -131,7 +185,16 @@ async function readablePaths(coordinator: CoordinatorProcess, paths: readonly st
     for (const item of Object.values(items).flat()) found.push(`/v1/${list}/${item[key]}`);
   }
   const plain = ["stacks", "services", "tasks", "nodes", "jobs", "volumes", "networks", "rollouts", "certificates"];
-  const more = ["ingress", "tokens", "registries", "authority"];
+  const more = [
+    "ingress",
+    "tokens",
+    "registries",
+    "authority",
+    "secrets",
+    "images",
+    "volume-deletions",
+    "removed-nodes",
+  ];
   return [...[...plain, ...more].map((name) => `/v1/${name}`).filter((path) => paths.includes(path)), ...found];
 }
 

@@ -1,29 +1,34 @@
 // What worked with a release works with the code of today: its data opens whole, its Compose file changes nothing, and its commands, API and
 // metrics are all there. record.ts makes the folder of a release.
 
-import { readdirSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { DeployView } from "../../src/contract/stacks.ts";
 import { Harness } from "../cli/harness.ts";
 import { type Document, lostFields } from "./lost-fields.ts";
 import { openRecorded, type Recorded, recordedJson } from "./opened.ts";
+import { SECRETS } from "./recorded-files.ts";
 
 const RELEASES = readdirSync(import.meta.dirname, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())
   .map((entry) => entry.name);
 
-/** Kinds of records that came after the first release. */
-const LATER = new Set([
-  "removedNode",
-  "volumeDeletion",
-  "secret",
-  "secretValue",
-  "volumeTransfer",
-  "volumeBackup",
-  "volumeCopy",
-  "image",
-]);
+/** The first release with each kind of record that 0.1.0 lacks. A new kind needs a line with the next release. */
+const FIRST_RELEASE: Readonly<Record<string, string>> = {
+  removedNode: "0.2.0",
+  volumeDeletion: "0.2.0",
+  secret: "0.2.0",
+  secretValue: "0.2.0",
+  volumeTransfer: "0.2.0",
+  volumeBackup: "0.2.0",
+  volumeCopy: "0.2.0",
+  image: "0.2.0",
+};
+
+function hasKind(release: string, kind: string): boolean {
+  return Bun.semver.order(release, FIRST_RELEASE[kind] ?? "0.1.0") >= 0;
+}
 
 /** Sentences for people, and what depends on the moment of the question. */
 const VARIES = /(^|\.)(message|reason|waiting|revision|epoch|wayOut|lastUsedAt|uptimeSeconds)$/;
@@ -39,14 +44,15 @@ function differences(before: unknown, after: unknown, at: string): readonly stri
   );
 }
 
-test("there is a recorded release", () => {
-  expect(RELEASES).toContain("0.1.0");
+test("each release of the changelog is recorded", () => {
+  const changelog = readFileSync(join(import.meta.dirname, "..", "..", "CHANGELOG.md"), "utf8");
+  expect(RELEASES.toSorted()).toEqual(changelog.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
 });
 
 describe.each(RELEASES)("release %s", (release) => {
   test("has data that opens whole: each answer has all that it had", async () => {
     const { socketPath, state } = await openRecorded(release);
-    const empty = Object.entries(state).filter(([kind, records]) => records.size === 0 && !LATER.has(kind));
+    const empty = Object.entries(state).filter(([kind, records]) => records.size === 0 && hasKind(release, kind));
     expect(empty.map(([kind]) => kind)).toEqual([]);
     const answers = Object.entries(recordedJson(release, "answers.json") as Readonly<Record<string, unknown>>);
     const found: string[] = [];
@@ -96,5 +102,45 @@ describe.each(RELEASES)("release %s", (release) => {
       (metric) => !metrics.includes(`# TYPE ${metric}\n`),
     );
     expect(lost).toEqual([]);
+  });
+});
+
+describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release %s", (release) => {
+  test("has secrets that decrypt to their values", async () => {
+    const { state, unseal } = await openRecorded(release);
+    const values = [...state.secret.values()].map(({ name, value }) => {
+      return [name, atob(unseal(state.secretValue.get(value)?.sealed ?? ""))];
+    });
+    expect(Object.fromEntries(values)).toEqual({
+      shop_db_password: SECRETS.db_password,
+      smtp_password: SECRETS.smtp_password,
+      volume_backup_password: expect.stringMatching(/^.{16,}$/),
+    });
+  });
+
+  test("has volumes with their second copies, backups and unfinished move", async () => {
+    const { client } = await openRecorded(release);
+    const volumes = Object.fromEntries((await client("GET /v1/volumes")).map((volume) => [volume.name, volume]));
+    const copy = { node: expect.any(String), at: expect.any(String) };
+    expect(volumes).toMatchObject({
+      shop_data: { transfer: { to: expect.any(String) } },
+      shop_db: { copy },
+      shop_dumps: { copy, backup: { repository: "n2:/srv/backups", lastAt: expect.any(String) } },
+      "shop_shard.2": { nodes: [expect.any(String)] },
+    });
+  });
+
+  test("has pushed images that keep their layers and their services", async () => {
+    const { client } = await openRecorded(release);
+    expect(await client("GET /v1/images")).toMatchObject([
+      { name: "app:1", isCurrent: true, services: ["shop_pushed"] },
+      { name: "notes:1", isCurrent: true, isComplete: true },
+    ]);
+  });
+
+  test("has a function that is listed with its address and its schedule", async () => {
+    const cli = new Harness({ client: (await openRecorded(release)).client });
+    expect(await cli.run("function", "ls"), cli.stderr).toBe(0);
+    expect(cli.stdout).toMatch(/https:\/\/hello\.example\.com.* shop_hello +shop_hello-scheduled/);
   });
 });

@@ -161,7 +161,7 @@ test("a node with the agent of the first release is taken over as well, with the
     await lab.on("n3", "systemctl start davit-agent");
   };
   const before = await containers();
-  await runAgent(await buildOldVersion());
+  await runAgent(await buildOldVersion("0.1.0"));
   await onFirst(START);
   await untilReady();
   const said = await onFirst("davit restore /root/davit.tar.gz --yes --force");

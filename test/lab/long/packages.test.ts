@@ -70,8 +70,8 @@ function containers(host: string): Promise<string> {
 }
 
 test("the Debian package makes a coordinator that joins a host and deploys, is upgraded and taken back in place, and leaves its data when it is removed", async () => {
-  await bringPackage("0.1.0-1", readFileSync(await buildOldVersion()));
-  await bringPackage("0.2.0-1", current);
+  await bringPackage("0.1.0-1", readFileSync(await buildOldVersion("0.1.0")));
+  await bringPackage("0.3.0-1", current);
   await install("0.1.0-1");
   await waitUntil(
     "the coordinator answers",
@@ -84,7 +84,7 @@ test("the Debian package makes a coordinator that joins a host and deploys, is u
   const before = await containers("n1");
   expect(before.split("\n")).toHaveLength(2);
 
-  expect(await install("0.2.0-1")).toContain("davit upgrade");
+  expect(await install("0.3.0-1")).toContain("davit upgrade");
   await untilNodeIsReady();
   expect(await lab.on(HOME, "davit upgrade --yes")).toContain("all nodes run this version");
   expect(await lab.on(HOME, "davit upgrade --back --yes")).toContain("apt");
@@ -95,7 +95,7 @@ test("the Debian package makes a coordinator that joins a host and deploys, is u
   expect(
     await lab.on(HOME, `ls ${DATA}; ls /usr/lib/davit /etc/default/davit; systemctl is-active davit`).catch(String),
   ).toMatch(/davit\.db.*inactive/s);
-  await install("0.2.0-1");
+  await install("0.3.0-1");
   expect(await lab.on(HOME, "davit node ls"), "the first command finds the coordinator").toContain("n1");
   await untilNodeIsReady();
   const tasks = JSON.parse(await lab.on(HOME, "davit stack ps shop --json")) as readonly TaskView[];
@@ -118,7 +118,7 @@ test("a coordinator that davit install made before becomes the package's, with i
   };
   const cluster = await clusterOf();
   expect(cluster).toHaveLength(25);
-  await install("0.2.0-1", OTHER);
+  await install("0.3.0-1", OTHER);
   expect(await lab.on(OTHER, "command -v davit; systemctl show -p FragmentPath,ExecStart davit")).toMatch(
     /^\/usr\/bin\/davit\n.*\/usr\/lib\/davit\/davit up.*=(\/usr)?\/lib\/systemd\/system\/davit.service/s,
   );

@@ -1,13 +1,13 @@
-// A running cluster of the first version is upgraded and taken back under load, while the coordinator, agents and the command itself are killed.
+// A running cluster of the last release is upgraded and taken back under load, while the coordinator, agents and the command itself are killed.
 // The coordinator is a service on n1, which is a node as well; this machine drives it over SSH, as a user does.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, expect, test } from "vitest";
+import manifest from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../../src/contract/nodes.ts";
 import type { VersionView } from "../../../src/contract/system.ts";
-import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { describeEntry, Ledger } from "../ledger.ts";
@@ -16,52 +16,42 @@ import { type CommandOptions, type CommandResult, runCommand } from "../run-comm
 import { pushTalker } from "../talker-image.ts";
 
 const NODES = ["n1", "n2"] as const;
+const LAST_RELEASE = "0.2.0";
 const PORT = 8_100;
 const HOST = "shop.test";
 
 const lab = testLab();
 const home = mkdtempSync(join(tmpdir(), "davit-home-"));
-let old = "";
-let compose = "";
 
-beforeAll(async () => {
-  old = await buildOldVersion();
-  await cleanLab(lab);
-  await lab.up(NODES.length, "ready");
-  const [image] = await Promise.all([pushTalker(lab, ["v1"]), startOld()]);
-  compose = JSON.stringify({
-    services: {
-      web: {
-        image: `${image}:v1`,
-        ports: [`${PORT}:8080`],
-        environment: { TALKER_VERSION: "v1" },
-        deploy: { replicas: 2 },
-        "x-davit": {
-          health: { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" },
-          ingress: [{ host: HOST, port: 8080, tls: "off" }],
-        },
-      },
-    },
-  });
-  await must(old, ["deploy", "-f", "-", "--name", "shop"], { stdin: compose });
-  // the new command line sends the old coordinator nothing that it would refuse
-  const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
-  await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
-});
 afterAll(async () => {
   rmSync(home, { recursive: true, force: true });
   await lab.down();
 });
 
-/** A cluster of the first version, as its users made them. */
-async function startOld(): Promise<void> {
-  mkdirSync(join(home, ".ssh"), { mode: 0o700 });
+/** Deploys two replicas of an image with one version of the command line. */
+function deployShop(binary: string, image: string): Promise<string> {
+  const web = {
+    image,
+    ports: [`${PORT}:8080`],
+    environment: { TALKER_VERSION: "v1" },
+    deploy: { replicas: 2 },
+    "x-davit": {
+      health: { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" },
+      ingress: [{ host: HOST, port: 8080, tls: "off" }],
+    },
+  };
+  return must(binary, ["deploy", "-f", "-", "--name", "shop"], { stdin: JSON.stringify({ services: { web } }) });
+}
+
+/** A cluster of a released version, as its users made them. */
+async function startOld(old: string, nodes: readonly string[]): Promise<void> {
+  mkdirSync(join(home, ".ssh"), { mode: 0o700, recursive: true });
   writeFileSync(join(home, ".ssh", "id_ed25519"), readFileSync(lab.identityPath), { mode: 0o600 });
   const hostKey = (await lab.on("n1", "cat /etc/ssh/ssh_host_ed25519_key.pub")).split(" ").slice(0, 2).join(" ");
   writeFileSync(join(home, ".ssh", "known_hosts"), `${lab.ip("n1")} ${hostKey}\n`);
   await lab.copy(old, "n1", "/root/davit");
   await lab.on("n1", "/root/davit install --listen off && rm /root/davit");
-  await must(old, ["node", "add", ...NODES.map((node) => `root@${lab.ip(node)}`), "--accept-host-key"]);
+  await must(old, ["node", "add", ...nodes.map((node) => `root@${lab.ip(node)}`), "--accept-host-key"]);
 }
 
 /** The command line of this machine's user, of one version or the other. */
@@ -77,26 +67,26 @@ async function must(binary: string, argv: readonly string[], options: CommandOpt
   return result.stdout;
 }
 
-/** Protocols of the coordinator and of each node: 1 is the first version. */
-async function protocols(): Promise<readonly number[]> {
+/** Versions of the coordinator and of each node. */
+async function versions(): Promise<readonly string[]> {
   // the last kill may hit just after the command has ended
   let nodes: readonly NodeView[] = [];
   await waitUntil("all nodes are connected", 60_000, async () => {
     const { exitCode, stdout } = await davit(BINARY, ["node", "ls", "--json"]);
     nodes = exitCode === 0 ? (JSON.parse(stdout) as readonly NodeView[]) : [];
-    return nodes.filter(({ presence }) => presence === "ready").length === NODES.length;
+    return nodes.length > 0 && nodes.every(({ presence }) => presence === "ready");
   });
   const { coordinator } = JSON.parse(await must(BINARY, ["version", "--json"])) as {
     readonly coordinator: VersionView;
   };
-  return [coordinator.protocol, ...nodes.map(({ protocol }) => protocol ?? 1)];
+  return [coordinator.version, ...nodes.map(({ agentVersion }) => agentVersion)];
 }
 
 /** Every container of davit with the time of its start, as the engines say: a restart changes it. */
-async function containers(): Promise<readonly string[]> {
+async function containers(nodes: readonly string[] = NODES): Promise<readonly string[]> {
   const script =
     "docker ps -q --no-trunc --filter label=davit.cluster | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort";
-  const lists = await Promise.all(NODES.map((node) => lab.on(node, script)));
+  const lists = await Promise.all(nodes.map((node) => lab.on(node, script)));
   return lists.flatMap((list) => list.split("\n"));
 }
 
@@ -185,17 +175,42 @@ async function throughKills(argv: readonly string[], kills: readonly Kill[]): Pr
   expect(left).toEqual([]);
 }
 
-test("a running cluster is upgraded from the first version and taken back without a lost request or a restarted container, whatever is killed meanwhile", async () => {
-  expect(await protocols()).toEqual([1, 1, 1]);
+test("a running cluster is upgraded from the last release and taken back without a lost request or a restarted container, whatever is killed meanwhile", async () => {
+  const old = await buildOldVersion(LAST_RELEASE);
+  await cleanLab(lab);
+  await lab.up(NODES.length, "ready");
+  const [talker] = await Promise.all([pushTalker(lab, ["v1"]), startOld(old, NODES)]);
+  const image = `${talker}:v1`;
+  await deployShop(old, image);
+  expect(await versions()).toEqual([LAST_RELEASE, LAST_RELEASE, LAST_RELEASE]);
   await underLoad("upgrade", async () => {
     await throughKills(["upgrade", "--yes"], KILLS_UP);
-    expect(await protocols()).toEqual([PROTOCOL_VERSION, PROTOCOL_VERSION, PROTOCOL_VERSION]);
+    expect(await versions()).toEqual([manifest.version, manifest.version, manifest.version]);
     // the same file as before replaces nothing
-    await must(BINARY, ["deploy", "-f", "-", "--name", "shop"], { stdin: compose });
+    await deployShop(BINARY, image);
   });
   await underLoad("back", async () => {
     await throughKills(["upgrade", "--back", "--yes"], KILLS_BACK);
-    expect(await protocols()).toEqual([1, 1, 1]);
-    await must(old, ["deploy", "-f", "-", "--name", "shop"], { stdin: compose });
+    expect(await versions()).toEqual([LAST_RELEASE, LAST_RELEASE, LAST_RELEASE]);
+    await deployShop(old, image);
   });
 }, 900_000);
+
+test("a host with version 0.1.0 is upgraded and taken back without a restarted container", async () => {
+  const old = await buildOldVersion("0.1.0");
+  await cleanLab(lab);
+  await lab.up(1, "ready");
+  await Promise.all([lab.registryUp(), startOld(old, ["n1"])]);
+  const image = `${lab.registry}/web:v1`;
+  await deployShop(old, image);
+  const before = await containers(["n1"]);
+  // the new command line sends the old coordinator nothing that it would refuse
+  const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
+  await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
+  await must(BINARY, ["upgrade", "--yes"]);
+  expect(await versions()).toEqual([manifest.version, manifest.version]);
+  expect(await deployShop(BINARY, image)).toContain("nothing to change");
+  await must(BINARY, ["upgrade", "--back", "--yes"]);
+  expect(await versions()).toEqual(["0.1.0", "0.1.0"]);
+  expect(await containers(["n1"])).toEqual(before);
+}, 600_000);
