@@ -69,7 +69,11 @@ export const RULES: readonly Rule[] = [
     "has no enum, namespace or decorator",
     /^\s*(export\s+)?(declare\s+)?(const\s+enum|enum|namespace)\s+\w|^\s*@\w+(\(.*\))?$/,
   ),
-  never("has no default export", /^export default\b/, (path) => !/^test\/released\/[\d.]+\/project\//.test(path)),
+  never(
+    "has no default export",
+    /^export default\b/,
+    (path) => isCode(path) && !/^test\/released\/[\d.]+\/project\//.test(path),
+  ),
   never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|sql|json))"/),
   never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
     path.startsWith("src/dashboard/"),
