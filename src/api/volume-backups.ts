@@ -7,7 +7,14 @@ import type { IfMatch } from "../core/commands/draft.ts";
 import { readerOf } from "../core/commands/due-backups.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { resolveRef } from "../core/commands/resolve.ts";
-import { backupOf, backUpVolume, repositoryOf, restoreVolume, verifyBackup } from "../core/commands/volume-backups.ts";
+import {
+  backupOf,
+  backUpVolume,
+  forReading,
+  repositoryOf,
+  restoreVolume,
+  verifyBackup,
+} from "../core/commands/volume-backups.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Volume } from "../core/model/records.ts";
 import type { BackupRun } from "../core/model/volume-backup.ts";
@@ -50,7 +57,8 @@ export function volumeBackupHandlers(parts: Parts): Handlers<typeof contract> {
       const world = backend.world();
       const { state } = world;
       const volume = resolveRef("volume", state.volume.values(), params.ref);
-      if (repositoryOf(volume, backupOf(state, volume.id)) === undefined) return [];
+      const record = backupOf(state, volume.id);
+      if (repositoryOf(forReading(volume, record), record) === undefined) return [];
       const node =
         query.node === undefined ? readerOf(world, volume.id) : resolveRef("node", state.node.values(), query.node);
       if (node === undefined)

@@ -1,7 +1,7 @@
 // Makes the backups of volumes, tries them, and restores them. Each run is found anew from the state, and may be cut off and done again. So a
 // coordinator that starts in the middle continues.
 
-import { backupSecrets, keepPassword, PASSWORD_SECRET, passwordSecretOf } from "../../core/commands/backup-secrets.ts";
+import { accessTo, backupSecrets, keepPassword, PASSWORD_SECRET } from "../../core/commands/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import {
   backupPlace,
@@ -99,7 +99,7 @@ export class VolumeBackups {
   /** The backups that a volume has now, read through a node. */
   async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { state, worldOf, hosts } = this.#input;
-    const stage = backupPlace(worldOf(state()), backupOf(state(), volumeId), nodeId);
+    const stage = backupPlace(worldOf(state()), backupOf(state(), volumeId), nodeId, "read");
     if (stage.kind !== "go") throw new DavitError("unavailable", `list the backups: ${stage.why}`);
     return await hosts.snapshots(this.#placeOf(stage));
   }
@@ -162,7 +162,7 @@ export class VolumeBackups {
       });
       const description = [`${mebibytes(made.addedBytes)} of ${mebibytes(made.bytes)} were new`, made.note];
       const told = description.filter((text) => text !== "").join("; ");
-      const used = { repository, password: passwordSecretOf(volume) };
+      const used = accessTo(repository, volume);
       await commit(backupMade({ ...ending(), ...made, used, description: told }));
     }
   }

@@ -5,9 +5,10 @@ import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
 import type { SecretValue } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { SSH_KEY_VARIABLE } from "../model/volume-backup.ts";
+import { SSH_KEY_VARIABLE, type VolumeBackup } from "../model/volume-backup.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
 import { Draft } from "./draft.ts";
+import { isEncryptedWith } from "./secret-users.ts";
 import { secretNamed, storeSecret } from "./stack-secrets.ts";
 
 /** The secret with davit's own password for repositories. */
@@ -27,8 +28,19 @@ export function keepPassword(state: State, value: SecretValue, context: CommandC
 }
 
 /** The secret with the password of a volume's repository. */
-export function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
+function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
   return backup?.password ?? PASSWORD_SECRET;
+}
+
+/** What a later restore needs to read the backups that go to `repository` now. */
+export function accessTo(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
+  const { secretEnv, sshKey } = volume.backup ?? {};
+  return {
+    repository,
+    password: passwordSecretOf(volume),
+    ...(secretEnv === undefined ? {} : { secretEnv }),
+    ...(sshKey === undefined ? {} : { sshKey }),
+  };
 }
 
 /** Variables for restic, in base64. Throws `not_found` for a secret that is not there. */
@@ -52,17 +64,4 @@ export function backupSecrets(
       });
     }),
   );
-}
-
-/** Whether backups of a volume can be read with this secret alone. */
-export function isEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
-  return state.volumeBackup.get(id)?.used?.password === secret;
-}
-
-/** The volumes whose backups need a secret. */
-export function volumesWith(state: State, secret: string): readonly Volume[] {
-  return [...state.volume.values()].filter((volume) => {
-    const { password, secretEnv = {}, sshKey } = volume.backup ?? {};
-    return [password, sshKey, ...Object.values(secretEnv)].includes(secret) || isEncryptedWith(state, volume, secret);
-  });
 }

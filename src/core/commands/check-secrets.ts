@@ -7,6 +7,7 @@ import { secretUses } from "../model/secret.ts";
 import type { Labels, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type Fault, invalid } from "./fault.ts";
+import { isEncryptedWith, ownerOfSecret } from "./secret-users.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE = /^[^=\p{Cc}]+$/u;
@@ -52,9 +53,9 @@ export function stackSecretFaults(
   const known = new Map([...state.secret.values()].map((secret) => [secret.name, secret]));
   const used = new Set(services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)));
   const names = new Set<string>();
-  for (const { name } of given) {
+  for (const { name, value } of given) {
     const where = `secrets.${name}`;
-    faults.push(...secretNameFaults(name), ...ownerFaults(known.get(name), stack));
+    faults.push(...secretNameFaults(name), ...changeFaults(state, known.get(name), stack, value));
     if (names.has(name)) faults.push(invalid(where, "is there twice"));
     else if (!used.has(name)) faults.push(invalid(where, "is used by no service of the stack"));
     names.add(name);
@@ -72,8 +73,23 @@ export function stackSecretFaults(
   return faults;
 }
 
-function ownerFaults(existing: Secret | undefined, stack: string): readonly Fault[] {
-  if (existing === undefined || existing.stack === stack) return [];
+/** Returns why a stack cannot give this value to an existing secret. */
+function changeFaults(state: State, existing: Secret | undefined, stack: string, value: SecretValue): readonly Fault[] {
+  if (existing === undefined) return [];
+  const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
+  if (existing.stack !== stack && !isAbandoned) return takenFaults(existing);
+  const encrypted = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));
+  if (existing.value === value.id || encrypted.length === 0) return [];
+  const fault = {
+    code: "in_use",
+    where: `secrets.${existing.name}`,
+    message: `its value cannot change: backups of ${encrypted.map(({ name }) => name).join(", ")} can be read with its present value only`,
+    wayOut: "keep the value, or give the secret with the new value another name",
+  } as const;
+  return [fault];
+}
+
+function takenFaults(existing: Secret): readonly Fault[] {
   const owner =
     existing.stack === undefined ? "is shared, and belongs to no stack" : `belongs to stack ${existing.stack}`;
   const fault = {

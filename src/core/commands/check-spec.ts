@@ -54,7 +54,7 @@ export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], con
       faults.push(invalid(service.name, `belongs to stack '${service.stack ?? ""}', not to '${spec.name}'`));
     faults.push(...serviceFaults(service, context), ...referenceFaults(service, spec));
   }
-  faults.push(...networkNameFaults(spec.networks));
+  faults.push(...networkNameFaults(spec.networks), ...foreignStackFaults(spec));
   for (const volume of spec.volumes)
     if (!VOLUME_NAME.test(volume.name)) faults.push(invalid(`volumes.${volume.name}`, "is not a volume name"));
   faults.push(
@@ -78,6 +78,15 @@ export function checkService(what: string, spec: ServiceSpec, context: CommandCo
 /** Throws `invalid_input` for a number of replicas out of range. */
 export function checkReplicas(what: string, replicas: number): void {
   refuse(what, replicaFaults(what, replicas));
+}
+
+/** The `stack` field of a volume or network can only name the stack that is deployed. */
+function foreignStackFaults({ name: own, volumes, networks }: StackSpec): readonly Fault[] {
+  return Object.entries({ volumes, networks }).flatMap(([kind, items]) =>
+    items.flatMap(({ name, stack = own }) =>
+      stack === own ? [] : [invalid(`${kind}.${name}`, `belongs to stack '${stack}', not to '${own}'`)],
+    ),
+  );
 }
 
 function checkUnique(spec: StackSpec): readonly Fault[] {

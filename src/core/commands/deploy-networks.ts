@@ -1,8 +1,11 @@
-// Creates, updates and removes the networks of a stack in a deployment. Pure.
+// Creates, updates and removes the networks of a stack in a deployment. A network exists until the last stack that is on it has left. Pure.
 
-import type { NetworkSpec } from "../model/service-spec.ts";
 import { isSame } from "../model/canonical.ts";
-import { type Deploy, taken, isOwnedByAnother, byName, note, step } from "./deployment.ts";
+import type { Network } from "../model/records.ts";
+import type { NetworkSpec } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
+import { byName, type Deploy, isOwnedByAnother, note, step, taken } from "./deployment.ts";
+import { specOf } from "./versions.ts";
 
 export function deployNetwork(deploy: Deploy, spec: NetworkSpec): void {
   const existing = [...deploy.state.network.values()].find((network) => network.name === spec.name);
@@ -12,7 +15,8 @@ export function deployNetwork(deploy: Deploy, spec: NetworkSpec): void {
     note(deploy, "create", "network", { id, name: spec.name }, spec.external ? "external" : `driver ${spec.driver}`);
     return;
   }
-  if (isOwnedByAnother(existing, spec)) throw taken("network", spec.name, existing.stack);
+  if (isOwnedByAnother(existing, spec) && !isAbandoned(deploy.state, existing))
+    throw taken("network", spec.name, existing.stack);
   const { id: _id, index: _index, createdAtMs: _created, ...known } = existing;
   if (spec.external || isSame(known, spec)) {
     step(deploy, "unchanged", "network", spec.name, "");
@@ -22,12 +26,36 @@ export function deployNetwork(deploy: Deploy, spec: NetworkSpec): void {
   note(deploy, "update", "network", existing, "its settings changed");
 }
 
+/** Whether the stack that created a network has left it to the other stacks on it. Then any stack may define the network. */
+function isAbandoned(state: State, network: Network): boolean {
+  return network.external && !stacksOn(state, network).has(network.stack);
+}
+
+/** Removes the networks that the stack leaves. One that other stacks are on keeps its settings and becomes external. */
 export function removeNetworks(deploy: Deploy, wanted: ReadonlySet<string>): void {
-  const gone = [...deploy.state.network.values()].filter(
-    (network) => network.stack === deploy.stack && !wanted.has(network.name),
+  const { state, stack, draft } = deploy;
+  const left = [...state.network.values()].filter(
+    (network) =>
+      !wanted.has(network.name) &&
+      (network.stack === stack || (network.external && stacksOn(state, network).has(stack))),
   );
-  for (const network of gone.sort(byName)) {
-    deploy.draft.remove("network", network);
-    note(deploy, "remove", "network", network, "");
+  for (const network of left.sort(byName)) {
+    const others = [...stacksOn(state, network)].filter((other) => other !== stack);
+    if (others.length === 0) {
+      draft.remove("network", network);
+      note(deploy, "remove", "network", network, "");
+    } else if (!network.external) {
+      draft.replace("network", network, { ...network, external: true });
+      const names = others.map((other) => other ?? "services without a stack").sort();
+      note(deploy, "update", "network", network, `it stays, because it is used by ${names.join(", ")}`);
+    }
   }
+}
+
+/** The stacks that have a service on a network; undefined stands for services without a stack. */
+function stacksOn(state: State, { name }: Network): ReadonlySet<string | undefined> {
+  const members = [...state.service.values()].filter((service) =>
+    specOf(state, service).template.networks.some(({ network }) => network === name),
+  );
+  return new Set(members.map(({ stack }) => stack));
 }

@@ -43,6 +43,7 @@ export function deployStack(wanted: StackSpec, secrets: readonly GivenSecret[] =
       context,
       draft: new Draft(),
       steps: [],
+      warnings: [...deployWarnings(state, spec)],
       stack: spec.name,
       restarted,
       nextAddress: serviceAddresses(state),
@@ -50,13 +51,13 @@ export function deployStack(wanted: StackSpec, secrets: readonly GivenSecret[] =
     };
     for (const config of spec.configs ?? [])
       if (!state.configFile.has(config.id)) deploy.draft.change({ op: "put", kind: "configFile", record: config });
-    deploy.steps.push(...changeSecrets(state, spec, secrets, context, deploy.draft));
+    changeSecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, spec.services);
     removeServices(deploy, new Set(spec.services.map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
-    return deploy.draft.finish({ stack: spec.name, steps: deploy.steps, warnings: deployWarnings(state, spec) });
+    return deploy.draft.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
   };
 }
 
@@ -68,6 +69,7 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
       context,
       draft: new Draft(),
       steps: [],
+      warnings: [],
       stack: input.name,
       restarted: new Set(),
       nextAddress: serviceAddresses(state),
@@ -75,8 +77,8 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
     };
     removeServices(deploy, new Set());
     removeNetworks(deploy, new Set());
-    deploy.steps.push(...changeSecrets(state, { name: input.name, services: [] }, [], context, deploy.draft));
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
+    changeSecrets(deploy, [], [], input.volumes ? volumes : []);
     const hasTraces = deploy.steps.length > 0 || (input.volumes && volumes.length > 0);
     if (!hasTraces) {
       const kept = volumes.length > 0 ? ` (only its volumes are left)` : "";
@@ -89,6 +91,6 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
       : volumes.length > 0
         ? [`these volumes stay: ${volumes.map((volume) => volume.name).join(", ")}`]
         : [];
-    return deploy.draft.finish({ stack: input.name, steps: deploy.steps, warnings });
+    return deploy.draft.finish({ stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] });
   };
 }

@@ -6,7 +6,15 @@ import type { VolumeSpec } from "../model/service-spec.ts";
 import { replicasOf } from "../facts/replica-volumes.ts";
 import { isSame } from "../model/canonical.ts";
 import { checkReplicaNames } from "./replica-volumes.ts";
-import { changedVolume, withSettings } from "./volume-settings.ts";
+import {
+  describeSettingsChange,
+  hasSameSettings,
+  hasSettings,
+  managerOf,
+  ownerOf,
+  wantedVolume,
+  withSettings,
+} from "./volume-settings.ts";
 import { doomData } from "./volume-deletions.ts";
 import { type Deploy, taken, isOwnedByAnother, note, step } from "./deployment.ts";
 import { mounts } from "./volume-users.ts";
@@ -16,13 +24,22 @@ export function deployVolume(deploy: Deploy, spec: VolumeSpec): void {
   if (existing === undefined) {
     checkReplicaNames(deploy.state, spec);
     const id = deploy.context.newId<"volume">();
-    deploy.draft.create("volume", { ...spec, id, createdAtMs: deploy.context.nowMs });
+    const setter = ownerOf(spec) === undefined && hasSettings(spec) ? { settingsStack: deploy.stack } : {};
+    deploy.draft.create("volume", { ...spec, ...setter, id, createdAtMs: deploy.context.nowMs });
     note(deploy, "create", "volume", { id, name: spec.name }, spec.external ? "external" : `driver ${spec.driver}`);
     return;
   }
   if (isOwnedByAnother(existing, spec)) throw taken("volume", spec.name, existing.stack);
-  const next = changedVolume(existing, spec);
-  if (next === undefined) {
+  checkManager(deploy, existing, spec);
+  const next = wantedVolume(deploy.state, deploy.stack, existing, spec);
+  const { index: _index, settingsStack: setterBefore, ...before } = existing;
+  const { settingsStack: setter, ...after } = next;
+  if (setter === undefined && ownerOf(next) === undefined && existing.stack === deploy.stack && hasSettings(next))
+    deploy.warnings.push(
+      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have set them. To end them, deploy once with the present settings, then without them`,
+    );
+  if (isSame(before, after)) {
+    if (setter !== setterBefore) deploy.draft.replace("volume", existing, next);
     step(deploy, "unchanged", "volume", spec.name, "");
     return;
   }
@@ -39,9 +56,26 @@ export function deployVolume(deploy: Deploy, spec: VolumeSpec): void {
   }
   deploy.draft.replace("volume", existing, next);
   for (const one of replicasOf(deploy.state, existing)) deploy.draft.replace("volume", one, withSettings(one, next));
-  const isLabelled = !isSame(existing.labels, next.labels);
-  const what = isSame(existing.copy, next.copy) ? "backups" : "second copy";
-  note(deploy, "update", "volume", existing, `its ${isLabelled ? "labels" : what} changed`);
+  note(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/** Throws `conflict` if the file would change settings that another stack's file sets. A file that only repeats the owner's gets a warning. */
+function checkManager({ state, stack, warnings }: Deploy, existing: Volume, spec: VolumeSpec): void {
+  const manager = managerOf(state, existing);
+  if (manager === undefined || manager === stack || ownerOf(existing) === stack) return;
+  const isOwned = ownerOf(existing) === manager;
+  const why = isOwned ? `belongs to stack ${manager}` : `gets its backups and second copy from stack ${manager}`;
+  const what = `cannot deploy ${stack}: volume ${spec.name} ${why}`;
+  if (ownerOf(spec) !== undefined) throw new DavitError("conflict", what, { wayOut: "declare it with external: true" });
+  if (!hasSettings(spec)) return;
+  if (!hasSameSettings(existing, spec))
+    throw new DavitError("conflict", `${what}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
+      wayOut: `remove these keys here, and set them in the file of stack ${manager}`,
+    });
+  if (isOwned)
+    warnings.push(
+      `volume ${spec.name} ${why}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${manager}`,
+    );
 }
 
 /** Returns warnings about data that is kept. */

@@ -14,6 +14,7 @@ export type Deploy = {
   readonly context: CommandContext;
   readonly draft: Draft;
   readonly steps: DeployStepView[];
+  readonly warnings: string[];
   readonly stack: string;
   /** Services that restart because a dependency changes. */
   readonly restarted: ReadonlySet<string>;

@@ -10,7 +10,7 @@ import type { BackupRun, Due, VolumeBackup } from "../model/volume-backup.ts";
 import type { State, World } from "../model/world.ts";
 import type { CommandOutcome } from "./command.ts";
 import { Draft } from "./draft.ts";
-import { backupOf, repositoryOf, volumeEvent } from "./volume-backups.ts";
+import { backupOf, forReading, repositoryOf, volumeEvent } from "./volume-backups.ts";
 
 /** A scheduled run that waits for so long is told. */
 const OVERDUE_MS = 3_600_000;
@@ -130,13 +130,19 @@ export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun
   if (only === undefined) return fail("no node has data of it yet");
   if (others.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
   if (transferOf(state, record.id) !== undefined) return { kind: "wait", why: "other data of it is on its way" };
-  return backupPlace(world, record, only);
+  return backupPlace(world, record, only, run.kind === "backup" ? "write" : "read");
 }
 
 /** Whether a node can reach the backups of a volume now. */
-export function backupPlace({ state, presence }: World, record: VolumeBackup, nodeId: NodeId): BackupStage {
-  const volume = state.volume.get(record.id);
-  if (volume === undefined) return fail("the volume was removed");
+export function backupPlace(
+  { state, presence }: World,
+  record: VolumeBackup,
+  nodeId: NodeId,
+  access: "read" | "write",
+): BackupStage {
+  const stored = state.volume.get(record.id);
+  if (stored === undefined) return fail("the volume was removed");
+  const volume = access === "read" ? forReading(stored, record) : stored;
   const node = state.node.get(nodeId);
   if (node === undefined) return fail("the node with its data was removed");
   const text = repositoryOf(volume, record);

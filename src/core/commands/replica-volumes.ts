@@ -44,6 +44,11 @@ function mountFaults({ name, mode, template }: ServiceSpec, each: ReadonlySet<st
 
 /** Throws `conflict` if a volume has a name that the replicas' own volumes need. */
 export function checkReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
+  const of = /^(.*)\.\d+$/.exec(name)?.[1];
+  if ([...state.volume.values()].some((volume) => volume.name === of && volume.perReplica === true))
+    throw new DavitError("conflict", `cannot create volume ${name}: the name is reserved for a replica of ${of}`, {
+      wayOut: "give the volume another name. To mount the volume of that replica, scale its service up first",
+    });
   if (perReplica !== true) return;
   const other = [...state.volume.values()].find(
     (volume) => volume.replica?.of !== name && volume.name.startsWith(`${name}.`) && /\.\d+$/.test(volume.name),

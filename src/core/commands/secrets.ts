@@ -1,25 +1,17 @@
 // Commands for secrets that stacks share. A changed value makes a new version of every service that has it. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import { type Secret, secretUses } from "../model/secret.ts";
-import type { Service } from "../model/records.ts";
+import type { Secret } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
 import { type GivenSecret, secretNameFaults, variableFaults } from "./check-secrets.ts";
-import { isEncryptedWith, volumesWith } from "./backup-secrets.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { Draft } from "./draft.ts";
 import { refuse } from "./fault.ts";
 import { resolveRef } from "./resolve.ts";
+import { isEncryptedWith, ownerOfSecret, servicesWith, volumesWith } from "./secret-users.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
 import { secretNamed, storeSecret, valuesNow, withValues } from "./stack-secrets.ts";
 import { specOf } from "./versions.ts";
-
-/** The services that have a secret now. */
-export function servicesWith(state: State, name: string): readonly Service[] {
-  return [...state.service.values()]
-    .filter((service) => secretUses(specOf(state, service).template.container).some(({ secret }) => secret === name))
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
-}
 
 /** Creates a shared secret. With `replace` it changes the value of one that exists, and updates the services that have it. */
 export function putSecret(given: GivenSecret, replace: boolean): Command<Secret> {
@@ -27,7 +19,7 @@ export function putSecret(given: GivenSecret, replace: boolean): Command<Secret>
     const { name } = given;
     refuse(`create secret ${name}`, secretNameFaults(name, name));
     const existing = secretNamed(state, name);
-    if (existing?.stack !== undefined)
+    if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
         wayOut: "change it where its Compose file says, and deploy the stack; or choose another name",
       });

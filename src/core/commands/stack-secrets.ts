@@ -3,13 +3,16 @@
 
 import type { DeployStepView } from "../../contract/stacks.ts";
 import { isSame } from "../model/canonical.ts";
+import type { Volume } from "../model/records.ts";
 import { type Secret, type SecretValue, secretUses } from "../model/secret.ts";
 import type { ContainerSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type GivenSecret, stackSecretFaults, variableFaults } from "./check-secrets.ts";
 import type { CommandContext } from "./command.ts";
+import { byName, type Deploy } from "./deployment.ts";
 import type { Draft, Unindexed } from "./draft.ts";
 import { refuse } from "./fault.ts";
+import { isEncryptedWith, servicesWith, volumesWith } from "./secret-users.ts";
 
 /** Writes the ids of present values into the services. Throws for secrets that are not there, or cannot be used so. */
 export function withSecrets(
@@ -52,28 +55,36 @@ export function withValues(service: ServiceSpec, valueOf: (secret: string) => Se
   return { ...service, template: { ...template, container: next } };
 }
 
-/** Stores the stack's own secrets, and removes those that it no longer has. Returns a step for each. */
+/** Stores the stack's own secrets, and removes those that it no longer has, unless something else needs them. */
 export function changeSecrets(
-  state: State,
-  stack: { readonly name: string; readonly services: readonly ServiceSpec[] },
+  deploy: Deploy,
+  services: readonly ServiceSpec[],
   given: readonly GivenSecret[],
-  context: CommandContext,
-  draft: Draft,
-): readonly DeployStepView[] {
+  removedVolumes: readonly Volume[] = [],
+): void {
+  const { state, stack, context, draft, steps, warnings } = deploy;
   const kept = new Set([
     ...given.map(({ name }) => name),
-    ...stack.services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
+    ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   ]);
-  const gone = [...state.secret.values()]
-    .filter((secret) => secret.stack === stack.name && !kept.has(secret.name))
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
-  return [
-    ...given.map((secret) => storeSecret(state, secret, stack.name, context, draft)),
-    ...gone.map((secret) => {
-      draft.remove("secret", secret);
-      return told(draft, "remove", secret, "");
-    }),
-  ];
+  steps.push(...given.map((secret) => storeSecret(state, secret, stack, context, draft)));
+  const gone = [...state.secret.values()].filter((secret) => secret.stack === stack && !kept.has(secret.name));
+  for (const secret of gone.sort(byName)) {
+    const users = [
+      ...servicesWith(state, secret.name).filter((service) => service.stack !== stack),
+      ...volumesWith(state, secret.name).filter(
+        (volume) =>
+          !removedVolumes.includes(volume) &&
+          ((volume.settingsStack ?? volume.stack) !== stack || isEncryptedWith(state, volume, secret.name)),
+      ),
+    ];
+    if (users.length > 0) {
+      warnings.push(`secret ${secret.name} stays, because it is used by ${users.map(({ name }) => name).join(", ")}`);
+      continue;
+    }
+    draft.remove("secret", secret);
+    steps.push(told(draft, "remove", secret, ""));
+  }
 }
 
 /** Creates a secret, or gives it another value. `stack`: undefined for one that stacks share. */
@@ -86,7 +97,8 @@ export function storeSecret(
 ): DeployStepView {
   const existing = secretNamed(state, name);
   const described = labels === undefined || Object.keys(labels).length === 0 ? {} : { labels };
-  if (existing !== undefined && existing.value === value.id && isSame(existing.labels, described.labels))
+  const isStored = existing !== undefined && existing.stack === stack && existing.value === value.id;
+  if (isStored && isSame(existing.labels, described.labels))
     return { kind: "unchanged", subject: { kind: "secret", name }, description: "", replacesTasks: false };
   if (!state.secretValue.has(value.id)) draft.change({ op: "put", kind: "secretValue", record: value });
   const secret: Unindexed<"secret"> = {
@@ -103,7 +115,8 @@ export function storeSecret(
     return told(draft, "create", secret, "");
   }
   draft.replace("secret", existing, secret);
-  return told(draft, "update", secret, existing.value === value.id ? "its labels changed" : "its value changed");
+  const other = existing.stack === stack ? "labels" : "owner";
+  return told(draft, "update", secret, `its ${existing.value === value.id ? other : "value"} changed`);
 }
 
 export function secretNamed(state: State, name: string): Secret | undefined {

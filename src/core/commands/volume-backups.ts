@@ -83,7 +83,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       throw new DavitError("invalid_input", `${what}: '${snapshot.slice(0, 80)}' is no id of a backup`, {
         wayOut: `see them: davit volume snapshots ${volume.name}`,
       });
-    if (repositoryOf(volume, before) === undefined)
+    if (repositoryOf(forReading(volume, before), before) === undefined)
       throw new DavitError("conflict", `${what}: it has no backups`, { wayOut: "see davit volume ls" });
     const node = nodeRef === undefined ? undefined : resolveRef("node", state.node.values(), nodeRef).id;
     const [home = "", ...others] = state.volumePin.get(volume.id)?.nodeIds ?? [];
@@ -153,6 +153,11 @@ export function repositoryOf(
   record: Pick<VolumeBackup, "repository"> | undefined,
 ): string | undefined {
   return backup?.repository ?? record?.repository;
+}
+
+/** The volume with the settings to read its backups. If its Compose file names none any more, they are those of the last backup. */
+export function forReading(volume: Volume, { used }: VolumeBackup): Volume {
+  return volume.backup !== undefined || used === undefined ? volume : { ...volume, backup: used };
 }
 
 type Update = (state: State) => CommandOutcome<void>;

@@ -1,25 +1,67 @@
-// What a deployment changes of a volume that is there. Pure.
+// Decides what a deployment changes of an existing volume. Backups and the second copy come from the file of one stack: that of the volume's
+// owner, or for a volume without an owner that of the stack which set them. Other stacks only mount the volume. Pure.
 
 import { isSame } from "../model/canonical.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
 import type { Unindexed } from "./draft.ts";
-
-/** The volume as it is to be; undefined if that is what it is. Of an external one, and of one for a folder, only backups and copies change. */
-export function changedVolume(existing: Volume, spec: VolumeSpec): Unindexed<"volume"> | undefined {
-  const { id, index: _index, createdAtMs, ...known } = existing;
-  // the initial files of a volume do not matter any more
-  const isFolder = existing.folder !== undefined && spec.folder !== undefined;
-  const wanted =
-    spec.external || isFolder ? withSettings(known, { ...known, backup: spec.backup, copy: spec.copy }) : spec;
-  return isSame(known, wanted) ? undefined : { ...wanted, id, createdAtMs };
-}
+import { stacksMounting } from "./volume-users.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];
   readonly backup?: VolumeSpec["backup"] | undefined;
   readonly copy?: VolumeSpec["copy"] | undefined;
 };
+
+/** Whether a volume has backups or a second copy. */
+export function hasSettings({ backup, copy }: Settings): boolean {
+  return backup !== undefined || copy !== undefined;
+}
+
+/** Whether two volumes have the same backups and second copy. */
+export function hasSameSettings(a: Settings, b: Settings): boolean {
+  return isSame(a.backup, b.backup) && isSame(a.copy, b.copy);
+}
+
+/** The stack that created the volume. The `stack` of an external volume only tells which stack named it first. */
+export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
+  return external ? undefined : stack;
+}
+
+/** The stack whose file sets the backups and the second copy. Undefined if any stack may set them, for example because the owner was removed. */
+export function managerOf(state: State, volume: Volume): string | undefined {
+  const owner = ownerOf(volume);
+  if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
+  const setter = volume.settingsStack ?? volume.stack;
+  return setter !== undefined && hasSettings(volume) && stacksMounting(state, volume).has(setter) ? setter : undefined;
+}
+
+/** The volume as it is to be after `stack` is deployed. Of an external volume, and of one for a folder, only backups and copies change. */
+export function wantedVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
+  const { id, index: _index, createdAtMs, settingsStack, ...known } = existing;
+  // the initial files of a volume do not matter any more
+  const isFolder = existing.folder !== undefined && spec.folder !== undefined;
+  const base = { ...(spec.external || isFolder ? known : spec), id, createdAtMs };
+  const isOwner = ownerOf(base) === stack;
+  if (!isOwner && !setsSettings(state, stack, existing, spec)) {
+    const kept = withSettings(base, { ...existing, labels: base.labels });
+    return settingsStack === undefined ? kept : { ...kept, settingsStack };
+  }
+  const next = withSettings(base, { ...spec, labels: base.labels });
+  return isOwner || !hasSettings(next) ? next : { ...next, settingsStack: stack };
+}
+
+/** Whether the file of a stack that does not own a volume replaces its settings. */
+function setsSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
+  // 0.2.0 did not save which stack set them
+  const isSetterUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
+  if (!hasSettings(spec))
+    return isSetterUnknown
+      ? (existing.stack ?? stack) === stack && [...stacksMounting(state, existing)].every((other) => other === stack)
+      : existing.settingsStack === stack;
+  return (managerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
+}
 
 /** With the labels, backups and second copy of another one. */
 export function withSettings<One extends Settings>(volume: One, { labels, backup, copy }: Settings): One {
@@ -30,4 +72,21 @@ export function withSettings<One extends Settings>(volume: One, { labels, backup
     ...(backup === undefined ? {} : { backup }),
     ...(copy === undefined ? {} : { copy }),
   } as One;
+}
+
+/** Describes a change for the plan: "its backups end, its second copy changed". */
+export function describeSettingsChange(before: Settings, after: Settings): string {
+  const changes = [
+    isSame(before.labels, after.labels) ? undefined : "its labels changed",
+    describeBackupChange(before, after),
+    isSame(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
+  ];
+  return changes.filter((change) => change !== undefined).join(", ") || "its settings changed";
+}
+
+function describeBackupChange({ backup: before }: Settings, { backup: after }: Settings): string | undefined {
+  if (isSame(before, after)) return undefined;
+  if (after === undefined) return "its backups end";
+  const endsSchedule = before?.schedule !== undefined && after.schedule === undefined;
+  return endsSchedule ? "its scheduled backups end" : "its backups changed";
 }

@@ -293,6 +293,8 @@ export type NodeStatus = {
 export type Volume = VolumeSpec & {
   /** It belongs to one replica of the services that mount the volume `of`. Written by the control loop with the replica's first task. */
   readonly replica?: { readonly of: string; readonly slot: number };
+  /** The stack whose file set `backup` and `copy`, if that stack does not own the volume. */
+  readonly settingsStack?: string;
   readonly id: VolumeId;
   readonly index: number;
   readonly createdAtMs: WallMs;

@@ -1,6 +1,7 @@
 // The backups of a volume: the last ones, what is to be done now, and when the next ones are due. Data only.
 
 import type { Id, NodeId, VolumeId } from "./ids.ts";
+import type { BackupSpec } from "./service-spec.ts";
 
 /** The variable by which nodes are given the private key for an SFTP server. */
 export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
@@ -33,7 +34,7 @@ export type VolumeBackup = {
   /** The repository that a user named in a command. That of the Compose file comes first. */
   readonly repository?: string;
   /** The repository that has backups, and the secret with its password. It must be there from then on, and is not made anew. */
-  readonly used?: { readonly repository: string; readonly password: string };
+  readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
   readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
   /** The last trial restore that succeeded. */

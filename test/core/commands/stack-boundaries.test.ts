@@ -1,0 +1,285 @@
+// Two stacks that share volumes, networks, secrets and configs: deploying or removing one changes nothing of the other.
+
+import { describe, expect, test } from "vitest";
+import type { Command } from "../../../src/core/commands/command.ts";
+import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/deploy-stack.ts";
+import { backupPlace } from "../../../src/core/commands/due-backups.ts";
+import { putSecret } from "../../../src/core/commands/secrets.ts";
+import { restoreVolume } from "../../../src/core/commands/volume-backups.ts";
+import type { Volume } from "../../../src/core/model/records.ts";
+import type { StackSpec } from "../../../src/core/model/service-spec.ts";
+import { applyChanges } from "../../../src/core/model/world.ts";
+import { load, problems } from "../../compose/harness.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+
+/** A cluster of one node that takes Compose files. */
+class Cluster {
+  readonly world = new WorldModel();
+  readonly state = this.world.state;
+  readonly node = this.world.node("n1");
+
+  run<Result>(command: Command<Result>): Result {
+    const outcome = command(this.state, commandContext(this.world.nowMs));
+    applyChanges(this.state, outcome.changes);
+    return outcome.result;
+  }
+
+  /** `secrets`: the values of the stack's own secrets, by their full names. */
+  deploy(stack: string, file: string, secrets: Readonly<Record<string, string>> = {}): DeployResult {
+    const given = Object.entries(secrets).map(([name, value]) => secretOf(name, value));
+    return this.run(deployStack(specFrom(stack, file), given));
+  }
+
+  remove(name: string, volumes = false): DeployResult {
+    return this.run(removeStack({ name, volumes }));
+  }
+
+  volume(name: string): Volume {
+    return [...this.state.volume.values()].find((one) => one.name === name) ?? expect.fail(`no volume ${name}`);
+  }
+
+  named(kind: "network" | "secret", name: string): object | undefined {
+    return [...this.state[kind].values()].find((one) => one.name === name);
+  }
+
+  /** Saves that a volume has a backup with this password. */
+  backedUp(name: string, password: string): void {
+    const { id } = this.volume(name);
+    this.state.volumeBackup.set(id, { id, used: { repository: "n1:/srv", password } });
+  }
+}
+
+function specFrom(stack: string, file: string): StackSpec {
+  const loaded = load(`name: ${stack}\n${file}`, { environment: { VALUE: "x" } });
+  return loaded.stack ?? expect.fail(problems(loaded).join("\n"));
+}
+
+function secretOf(name: string, value: string): Parameters<typeof putSecret>[0] {
+  return { name, value: { id: `${name}=${value}`, sealed: value, isText: true } };
+}
+
+function mounting(volume: string, declaration: string): string {
+  return `services: {app: {image: web, volumes: ["${volume}:/data"]}}\nvolumes: {${volume}: {${declaration}}}`;
+}
+
+function described({ steps }: DeployResult, kind: string): readonly string[] {
+  return steps.filter(({ subject }) => subject.kind === kind).map((step) => `${step.kind} ${step.description}`.trim());
+}
+
+const SAFE = `x-davit: {copies: 2, backup: {repository: "n1:/srv", schedule: "0 3 * * *", keep: {last: 3}}}`;
+const KEEP_ONE = `x-davit: {backup: {repository: "n1:/srv", keep: {last: 1}}}`;
+const EXTERNAL = "external: true";
+
+function shopWithData(): Cluster {
+  const cluster = new Cluster();
+  cluster.deploy("shop", mounting("data", SAFE));
+  return cluster;
+}
+
+describe("the volume of another stack", () => {
+  test("stays as it is when a stack mounts it as external, and when that stack is removed with its volumes", () => {
+    const cluster = shopWithData();
+    const before = cluster.volume("shop_data");
+    const result = cluster.deploy("ci", mounting("shop_data", EXTERNAL));
+    expect([described(result, "volume"), result.warnings]).toEqual([["unchanged"], []]);
+    cluster.remove("ci", true);
+    expect(cluster.volume("shop_data")).toEqual(before);
+  });
+
+  test.each([KEEP_ONE, "x-davit: {copies: 2, copy_every: 1h}"])("cannot be given %s", (settings) => {
+    expect(() => shopWithData().deploy("ci", mounting("shop_data", `${EXTERNAL}, ${settings}`))).toThrow(
+      "volume shop_data belongs to stack shop, so this file cannot set x-davit.backup or x-davit.copies",
+    );
+  });
+
+  test("can be mounted by a file that repeats its settings, with a warning", () => {
+    const cluster = shopWithData();
+    const before = cluster.volume("shop_data");
+    const { warnings } = cluster.deploy("ci", mounting("shop_data", `${EXTERNAL}, ${SAFE}`));
+    expect(warnings).toEqual([expect.stringContaining("have no effect here")]);
+    cluster.deploy("ci", mounting("shop_data", EXTERNAL));
+    expect(cluster.volume("shop_data")).toEqual(before);
+  });
+
+  test("cannot be taken with name:", () => {
+    expect(() => shopWithData().deploy("ci", mounting("own", "name: shop_data"))).toThrow("belongs to stack shop");
+  });
+
+  test("keeps its backups after its stack was removed, and takes new settings until that stack returns", () => {
+    const cluster = shopWithData();
+    cluster.remove("shop");
+    cluster.deploy("store", mounting("shop_data", EXTERNAL));
+    expect(cluster.volume("shop_data").backup?.keep).toEqual({ last: 3 });
+    cluster.deploy("store", mounting("shop_data", `${EXTERNAL}, ${KEEP_ONE}`));
+    expect(cluster.volume("shop_data").backup?.keep).toEqual({ last: 1 });
+    cluster.deploy("shop", mounting("data", SAFE));
+    cluster.deploy("store", mounting("shop_data", EXTERNAL));
+    expect(cluster.volume("shop_data").backup?.keep).toEqual({ last: 3 });
+  });
+
+  test("that belongs to one replica is not deleted while it is mounted, and its name is reserved", () => {
+    const cluster = new Cluster();
+    cluster.deploy("shop", mounting("data", "x-davit: {per_replica: true}"));
+    cluster.world.run(2_000);
+    expect(() => cluster.deploy("ci", mounting("own", "name: shop_data.2"))).toThrow("reserved for a replica");
+    cluster.deploy("ci", mounting("one", `${EXTERNAL}, name: shop_data.1`));
+    expect(() => cluster.remove("shop", true)).toThrow("service ci_app mounts it");
+  });
+});
+
+test.each(["volumes", "networks"] as const)("the stack field of %s cannot name another stack", (kind) => {
+  const spec = specFrom("ci", mounting("data", ""));
+  const foreign = { ...spec, [kind]: spec[kind].map((one) => ({ ...one, stack: "shop" })) };
+  expect(() => new Cluster().run(deployStack(foreign))).toThrow(
+    expect.objectContaining({ code: "invalid_input", message: expect.stringContaining("'shop', not to 'ci'") }),
+  );
+});
+
+describe("an external volume that no stack owns", () => {
+  test.each([
+    ["first", "second"],
+    ["second", "first"],
+  ])("keeps the settings of the %s stack that names it when the %s is deployed", (setter, other) => {
+    const cluster = new Cluster();
+    for (const stack of ["first", "second"]) cluster.deploy(stack, mounting("nas", EXTERNAL));
+    cluster.deploy(setter, mounting("nas", `${EXTERNAL}, ${SAFE}`));
+    const before = cluster.volume("nas");
+    expect(before.backup).toBeDefined();
+    cluster.deploy(other, mounting("nas", EXTERNAL));
+    expect(() => cluster.deploy(other, mounting("nas", `${EXTERNAL}, ${KEEP_ONE}`))).toThrow(`from stack ${setter}`);
+    expect(() => cluster.deploy(other, mounting("own", "name: nas"))).toThrow("volume nas");
+    expect(cluster.volume("nas")).toEqual(before);
+    cluster.deploy(setter, mounting("nas", EXTERNAL));
+    expect(cluster.volume("nas").backup).toBeUndefined();
+  });
+
+  test("keeps settings from 0.2.0, which did not save the stack that set them", () => {
+    const cluster = new Cluster();
+    cluster.deploy("first", mounting("nas", EXTERNAL));
+    cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`));
+    const { settingsStack: _unknown, ...old } = cluster.volume("nas");
+    cluster.state.volume.set(old.id, old);
+    expect(cluster.deploy("first", mounting("nas", EXTERNAL)).warnings).toEqual([
+      expect.stringContaining("volume nas keeps its backups"),
+    ]);
+    expect(described(cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`)), "volume")).toEqual([
+      "unchanged",
+    ]);
+    expect(cluster.deploy("first", mounting("nas", EXTERNAL)).warnings).toEqual([]);
+    cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${KEEP_ONE}`));
+    expect(cluster.volume("nas").backup?.keep).toEqual({ last: 1 });
+  });
+});
+
+describe("a file that drops the settings of its own volume", () => {
+  test.each([
+    ["", "update its backups end, its second copy ends"],
+    [KEEP_ONE, "update its scheduled backups end, its second copy ends"],
+  ])("has a plan that says what ends: {%s}", (settings, step) => {
+    expect(described(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
+  });
+
+  test("leaves the backups restorable, from their repository and with their password", () => {
+    const cluster = shopWithData();
+    cluster.backedUp("shop_data", "old_password");
+    cluster.deploy("shop", mounting("data", ""));
+    cluster.world.run(2_000);
+    const worldOf = () => cluster.world.world();
+    cluster.run(restoreVolume({ ref: "shop_data", snapshot: "latest", worldOf, isInContact: () => true }));
+    const record = cluster.state.volumeBackup.get(cluster.volume("shop_data").id) ?? expect.fail("no backups");
+    expect(backupPlace(worldOf(), record, cluster.node, "read")).toMatchObject({
+      repository: { node: "n1" },
+      volume: { backup: { password: "old_password" } },
+    });
+  });
+});
+
+describe("a network that two stacks are on", () => {
+  const on = (declaration: string): string =>
+    `services: {app: {image: web, networks: [back]}}\nnetworks: {back: {name: back, ${declaration}}}`;
+
+  function shared(): Cluster {
+    const cluster = new Cluster();
+    cluster.deploy("shop", on("internal: true"));
+    cluster.deploy("ci", on(EXTERNAL));
+    return cluster;
+  }
+
+  test("stays internal when its stack is removed, and goes with the last stack", () => {
+    const cluster = shared();
+    expect(described(cluster.remove("shop"), "network")).toEqual(["update it stays, because it is used by ci"]);
+    cluster.deploy("ci", on(EXTERNAL));
+    expect(cluster.named("network", "back")).toMatchObject({ internal: true });
+    cluster.remove("ci");
+    expect(cluster.named("network", "back")).toBeUndefined();
+  });
+
+  test("cannot be changed or removed by the stack that does not own it", () => {
+    const cluster = shared();
+    const before = cluster.named("network", "back");
+    expect(() => cluster.deploy("ci", on("internal: false"))).toThrow("belongs to stack shop");
+    cluster.remove("ci");
+    expect(cluster.named("network", "back")).toEqual(before);
+  });
+
+  test.each(["shop", "renamed"])("can be defined by stack %s after its stack was removed", (stack) => {
+    const cluster = shared();
+    cluster.remove("shop");
+    cluster.deploy("ci", on(EXTERNAL));
+    cluster.deploy(stack, on("internal: true"));
+    expect(cluster.named("network", "back")).toMatchObject({ stack, external: false });
+  });
+});
+
+describe("the secret of a stack", () => {
+  const using = (declaration: string): string =>
+    `services: {app: {image: web, secrets: [key]}}\nsecrets: {key: {name: key, ${declaration}}}`;
+  const OWN = using("environment: VALUE");
+
+  function shared(): Cluster {
+    const cluster = new Cluster();
+    cluster.deploy("shop", OWN, { key: "one" });
+    cluster.deploy("ci", using(EXTERNAL));
+    return cluster;
+  }
+
+  test("stays while another stack uses it, when the file drops it and when the stack is removed", () => {
+    const cluster = shared();
+    const stays = ["secret key stays, because it is used by ci_app"];
+    expect(cluster.deploy("shop", "services: {app: {image: web}}").warnings).toEqual(stays);
+    expect(cluster.remove("shop").warnings).toEqual(stays);
+    expect(described(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
+  });
+
+  test("can be taken over by another stack, or be shared, only after its stack has left it", () => {
+    const cluster = shared();
+    expect(() => cluster.deploy("renamed", OWN, { key: "one" })).toThrow("belongs to stack shop");
+    expect(() => cluster.run(putSecret(secretOf("key", "one"), true))).toThrow("belongs to stack shop");
+    cluster.remove("shop");
+    cluster.deploy("renamed", OWN, { key: "one" });
+    expect(cluster.named("secret", "key")).toMatchObject({ stack: "renamed" });
+    cluster.remove("renamed");
+    expect(cluster.run(putSecret(secretOf("key", "one"), true)).stack).toBeUndefined();
+  });
+
+  test("is neither changed nor removed while backups are encrypted with it", () => {
+    const cluster = shopWithData();
+    cluster.deploy("keys", OWN, { key: "one" });
+    cluster.backedUp("shop_data", "key");
+    expect(() => cluster.deploy("keys", OWN, { key: "two" })).toThrow("backups of shop_data can be read with its");
+    expect(cluster.remove("keys").warnings).toEqual(["secret key stays, because it is used by shop_data"]);
+  });
+});
+
+test("a config keeps its content when another stack has one of the same name, and when that stack is removed", () => {
+  const cluster = new Cluster();
+  const withConfig = (content: string): string =>
+    `services: {app: {image: web, configs: [site]}}\nconfigs: {site: {name: site, content: ${content}}}`;
+  cluster.deploy("shop", withConfig("ours"));
+  const before = [...cluster.state.configFile.values()];
+  for (const content of ["theirs", "ours"]) cluster.deploy("ci", withConfig(content));
+  cluster.remove("ci");
+  cluster.world.run(30_000);
+  expect([...cluster.state.configFile.values()]).toEqual(before);
+});
