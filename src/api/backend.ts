@@ -2,6 +2,7 @@
 // that reach nodes. src/coordinator/backend.ts implements it.
 
 import type { Duplex } from "node:stream";
+import type { ControllerStatus } from "../contract/controllers.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/nodes.ts";
 import type { RecoveryView } from "../contract/system.ts";
 import type { SealedCertificate } from "../core/commands/certificates.ts";
@@ -77,6 +78,8 @@ export interface Backend {
   backup(): Promise<PackedBackup>;
   /** The key that opens the copies of the state on the nodes, and how old they are. */
   recovery(): RecoveryView;
+  /** The status of each controller, in the order in which they started. */
+  controllers(): readonly ControllerStatus[];
   /** The layers of stored images. */
   readonly blobs: BlobStore;
   /** Joins a host, in the name of `actor`; resolves with its id once it is ready. Rejects with DavitError. Aborting stops at the next step. */

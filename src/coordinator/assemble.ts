@@ -13,9 +13,10 @@ import type { Signer, Verifier } from "../ports/signer.ts";
 import type { Loaded, Store } from "../ports/store.ts";
 import { nextReconnectMs } from "../ssh/reconnect.ts";
 import { CommitQueue } from "./commit-queue.ts";
+import type { Controller } from "./controllers/controller.ts";
 import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
 import { beginEpoch } from "./keys/begin.ts";
-import { startKeyRotation } from "./keys/key-rotation.ts";
+import { KeyRotation } from "./keys/key-rotation.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
 /** The loaded state, and the queue through which this coordinator changes it. */
@@ -67,28 +68,15 @@ export type AssembledCoordinator = {
   readonly trust: Trust;
   /** Signs with the newest of the cluster's keys. */
   readonly signer: Signer;
-  readonly start: () => void;
-  /** Tells the nodes why the coordinator stops, so that they do not treat it as lost. */
-  readonly stop: (reason: string) => void;
+  /** Pass them to a ControllerRunner. */
+  readonly controllers: readonly Controller[];
 };
 
 export function assembleCoordinator(ports: CoordinatorPorts): AssembledCoordinator {
-  const { queue, epoch, clock, log, signerOf, verifierOf, newIssuerKey } = ports;
+  const { queue, epoch, clock, signerOf, verifierOf, newIssuerKey } = ports;
   const { signer, ...signers } = signersOf(() => queue.state, signerOf);
   const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, ...signers });
   const coordinator = new Coordinator({ ...ports, reconnectMs: nextReconnectMs, trust });
-  let rotation: ReturnType<typeof startKeyRotation> | undefined;
-  return {
-    coordinator,
-    trust,
-    signer,
-    start: () => {
-      coordinator.start();
-      rotation = startKeyRotation({ queue, clock, log, newKey: newIssuerKey });
-    },
-    stop: (reason) => {
-      rotation?.stop();
-      coordinator.stop(reason);
-    },
-  };
+  const controllers = [...coordinator.controllers, new KeyRotation(coordinator.context, newIssuerKey)];
+  return { coordinator, trust, signer, controllers };
 }

@@ -51,11 +51,12 @@ export type BackendInput = {
   readonly random: Random;
   readonly hasher: Hasher;
   readonly nextTick: NextTick;
-  readonly refusals: Pick<RefusalLog, "add" | "write">;
+  readonly refusals: Pick<RefusalLog, "add" | "flush">;
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
   readonly recovery: Backend["recovery"];
   readonly usage: Backend["usage"];
+  readonly controllers: Backend["controllers"];
 };
 
 /** What each command is given besides the state. */
@@ -93,13 +94,15 @@ export function createBackend(input: BackendInput): Backend {
         if (events.length > 0) listener(events);
       }),
     audit: async (sinceSeq, limit) => {
-      await input.refusals.write();
+      // the log stays readable while the disk is full
+      await input.refusals.flush().catch(() => undefined);
       return await store.audit(sinceSeq, limit);
     },
     blobs: input.blobs,
     backup: input.backup,
     recovery: input.recovery,
     usage: input.usage,
+    controllers: input.controllers,
     join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
     joining: () => input.joins.underWay(),
     upgradeNode: (id, request, onProgress, signal) =>

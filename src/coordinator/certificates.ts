@@ -10,8 +10,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { CertificateIssuer, CertificateMaker } from "../ports/certificate-issuer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
-import type { Log } from "../ports/log.ts";
-import type { CommitQueue } from "./commit-queue.ts";
+import type { ControllerContext } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { CertificateLoop } from "./loops/certificate-loop.ts";
 import type { UpOptions } from "./options.ts";
@@ -21,19 +20,14 @@ const CERTIFICATE_MAKER: CertificateMaker = { newKey, newAuthority, newCertifica
 /** Throws `invalid_input` if a file in the options cannot be read. */
 export function createCertificateLoop(input: {
   readonly options: UpOptions;
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
+  readonly context: ControllerContext;
   readonly hasher: Hasher;
-  readonly log: Log;
   readonly coordinator: Coordinator;
   readonly secretKey: Uint8Array;
 }): CertificateLoop {
-  const { options, queue, clock, hasher, log, coordinator, secretKey } = input;
-  return new CertificateLoop({
-    queue,
-    clock,
-    log: log.with({ part: "certificates" }),
-    issuer: acmeIssuer(options, clock),
+  const { options, context, hasher, coordinator, secretKey } = input;
+  return new CertificateLoop(context, {
+    issuer: acmeIssuer(options, context.clock),
     maker: CERTIFICATE_MAKER,
     dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
     seal: (text) => seal(secretKey, text),

@@ -14,18 +14,20 @@ import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
 import type { Random } from "../ports/random.ts";
 import type { CommitQueue } from "./commit-queue.ts";
+import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesDocuments } from "./documents/routes-documents.ts";
 import { secretOf } from "./documents/secret-values.ts";
 import { configOf, WorkDocuments } from "./documents/work-documents.ts";
 import type { Trust } from "./keys/trust.ts";
 import { ControlLoop } from "./loops/control-loop.ts";
-import { watchFunctionRuntime } from "./loops/function-runtime.ts";
+import { FunctionRuntimeLoop } from "./loops/function-runtime.ts";
 import { ScaleLoop } from "./loops/scale-loop.ts";
 import { SpreadLoop } from "./loops/spread-loop.ts";
 import { LeavingNodes } from "./nodes/leaving-nodes.ts";
 import type { SessionEvents } from "./nodes/node-session.ts";
 import { Observations } from "./nodes/observations.ts";
 import { PresenceLoop } from "./nodes/presence.ts";
+import { SessionsController } from "./nodes/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, WorkIndex } from "./nodes/sessions.ts";
 
 export type CoordinatorInput = {
@@ -52,6 +54,9 @@ export type Contact = { readonly sessions: number; readonly isSettled: boolean }
 type Acknowledged = { readonly inReach: number; readonly byAll: number };
 
 export class Coordinator {
+  readonly context: ControllerContext;
+  /** The controllers that also run in the simulator, in the order in which they start. */
+  readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
   readonly #measured = new Map<NodeId, Measured>();
   readonly #progress = new Map<NodeId, NodeProgress>();
@@ -64,7 +69,6 @@ export class Coordinator {
   readonly #leaving: LeavingNodes;
   readonly #loop: ControlLoop;
   readonly #scale: ScaleLoop;
-  readonly #spread: SpreadLoop;
   readonly #listeners = new Set<() => void>();
   readonly #contacts = new Map<NodeId, Contact>();
   /** What the nodes had acknowledged at the last look. Undefined when the set of nodes that count has changed. */
@@ -83,32 +87,18 @@ export class Coordinator {
       log: log.with({ part: "leaving" }),
       tell: (id, tasks) => this.#sessions.tellMoving(id, tasks),
     });
-    this.#loop = new ControlLoop({
+    const context: ControllerContext = {
       queue,
       clock,
-      random,
-      log: log.with({ part: "plan" }),
+      log,
       worldOf: (state) => this.#judgedWorldOf(state),
-      nextTick: input.nextTick,
-      onRest: () => this.#leaving.answer(),
-    });
-    this.#scale = new ScaleLoop({
-      queue,
-      clock,
-      log: log.with({ part: "scale" }),
-      worldOf: (state) => this.#judgedWorldOf(state),
-    });
-    this.#spread = new SpreadLoop({
-      queue,
-      clock,
-      log: log.with({ part: "spread" }),
-      worldOf: (state) => this.#judgedWorldOf(state),
-    });
+      onChange: (listener) => this.onChange(listener),
+    };
+    this.context = context;
+    this.#loop = new ControlLoop(context, { random, nextTick: input.nextTick, onRest: () => this.#leaving.answer() });
+    this.#scale = new ScaleLoop(context);
     this.#sessions = this.#createSessions();
-    this.#presence = new PresenceLoop({
-      queue,
-      clock,
-      log: log.with({ part: "presence" }),
+    this.#presence = new PresenceLoop(context, {
       probeThrough: (id) => this.#sessions.probeThrough(id),
       isLeaving: (id) => this.#leaving.ids.has(id),
       onChange: () => {
@@ -116,6 +106,14 @@ export class Coordinator {
         this.#wake();
       },
     });
+    this.controllers = [
+      this.#presence,
+      new SessionsController(context, this.#sessions),
+      this.#loop,
+      this.#scale,
+      new SpreadLoop(context),
+      new FunctionRuntimeLoop(context),
+    ];
     queue.onCommit((changes) => {
       this.#loop.follow(changes);
       const touched = this.#index.follow(changes, queue.state);
@@ -127,25 +125,6 @@ export class Coordinator {
       this.#sessions.pushWork(touched);
       this.#wake();
     });
-  }
-
-  start(): void {
-    this.#presence.start();
-    this.#sessions.sync();
-    this.#loop.wake();
-    this.#scale.wake();
-    this.#spread.start();
-    watchFunctionRuntime(this.#input);
-  }
-
-  /** Stops in order: tells the nodes, so that they do not treat the coordinator as lost. */
-  stop(reason: string): void {
-    this.#acknowledgedSoon?.cancel();
-    this.#loop.stop();
-    this.#scale.stop();
-    this.#spread.stop();
-    this.#presence.stop();
-    this.#sessions.stop(reason);
   }
 
   /** The input of the planner: a committed state, and what is only measured, such as the presence of nodes. */
@@ -220,7 +199,6 @@ export class Coordinator {
   }
 
   #wake(): void {
-    this.#loop.wake();
     for (const listener of this.#listeners) listener();
   }
 

@@ -31,6 +31,7 @@ import { assembleCoordinator, beginState } from "./assemble.ts";
 import { type BackendInput, createBackend } from "./backend.ts";
 import { createBackups } from "./backups.ts";
 import { createCertificateLoop, unitBy } from "./certificates.ts";
+import { ControllerRunner } from "./controllers/runner.ts";
 import { initialRecords, issuerSigners, newIssuerKey } from "./keys/begin.ts";
 import { ensureRecoveryKey, type RecoveryKey } from "./keys/recovery-key.ts";
 import { checkDataDir, keepSecretKey, loadSecretKey } from "./keys/secret-key.ts";
@@ -122,23 +123,18 @@ async function serve(options: UpOptions): Promise<number> {
     log: createLog("api"),
     clock: adapters.clock,
   });
-  parts.start();
-  parts.recovery.start();
-  parts.usage.start();
+  parts.runner.start();
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => ending.resolve(undefined));
   announce(adapters.log, options, opened.queue.state, opened.epoch.epoch);
   tellNewKey(adapters.log, opened.recoveryKey);
 
   const failure = await ending.promise;
-  // while the nodes are connected
-  if (failure === undefined) await parts.recovery.stop();
-  parts.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
-  await parts.usage.stop();
+  if (failure === undefined) await parts.runner.flush();
+  parts.runner.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
   await api.stop();
   await opened.queue.close("the coordinator is stopping");
   parts.links.close();
   if (failure !== undefined) throw failure;
-  await parts.refusals.write();
   await opened.store.close();
   adapters.log.info("stopped; the nodes keep running");
   return 0;
@@ -249,7 +245,7 @@ function assemble(input: AssembleInput) {
   const { clock, hasher } = adapters;
   const opened = (sealed: string): string => unseal(secretKey, sealed);
   const { links, ...ssh } = openLinks(queue.state, opened);
-  const { coordinator, trust, signer, ...running } = assembleCoordinator({
+  const { coordinator, trust, signer, controllers } = assembleCoordinator({
     ...adapters,
     queue,
     chain,
@@ -265,11 +261,19 @@ function assemble(input: AssembleInput) {
   const binaryFor = createAgentBinaries(options.dataDir, clock);
   const given = sharedParts(input);
   const hosts = createHostWork({ ...given, ...ssh, links, queue, coordinator, trust, binaryFor, unseal: opened });
-  const certificates = createCertificateLoop({ ...adapters, options, queue, coordinator, secretKey });
-  const recovery = createRecovery({ ...adapters, ...hosts, key: recoveryKey.text, queue, coordinator, backup });
+  const { context } = coordinator;
+  const certificates = createCertificateLoop({ context, hasher, options, coordinator, secretKey });
+  const recovery = createRecovery({ ...hosts, context, key: recoveryKey.text, coordinator, backup });
   const history = { store, epoch: epoch.epoch };
-  const refusals = new RefusalLog({ ...history, clock, log: createLog("audit") });
-  const usage = createUsageMeter(input, coordinator, hosts.calls);
+  const refusals = new RefusalLog(context, history);
+  const usage = new UsageMeter(context, {
+    ask: (node) => hosts.calls.usage(node),
+    file: historyFileIn(options.dataDir),
+  });
+  const runner = new ControllerRunner(
+    [...controllers, refusals, usage, certificates, ...hosts.controllers, recovery.controller],
+    adapters.log,
+  );
   const backend = createBackend({
     ...given,
     ...history,
@@ -280,42 +284,11 @@ function assemble(input: AssembleInput) {
     refusals,
     backup,
     recovery: recovery.view,
+    controllers: () => runner.statuses(),
     seal: (text) => seal(secretKey, text),
     unitOf: unitBy(hasher),
   });
-  return {
-    backend,
-    refusals,
-    usage,
-    links,
-    signer,
-    trust,
-    recovery,
-    start: () => {
-      running.start();
-      certificates.wake();
-      hosts.start();
-    },
-    stop: (reason: string) => {
-      certificates.stop();
-      hosts.stop();
-      running.stop(reason);
-    },
-  };
-}
-
-function createUsageMeter(
-  { adapters, options, queue }: AssembleInput,
-  coordinator: BackendInput["coordinator"],
-  calls: BackendInput["calls"],
-): UsageMeter {
-  return new UsageMeter({
-    clock: adapters.clock,
-    log: createLog("usage"),
-    world: () => coordinator.worldOf(queue.state),
-    ask: (node) => calls.usage(node),
-    file: historyFileIn(options.dataDir),
-  });
+  return { backend, links, signer, trust, runner };
 }
 
 /** Only in a terminal: a log is read by others, and kept. */

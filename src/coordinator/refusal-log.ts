@@ -1,12 +1,10 @@
 // Writes refused requests to the audit log. They are combined in memory and written every few seconds, so a client that is refused ten thousand times
 // causes one entry and no load on the disk.
 
-import { reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft } from "../core/model/records.ts";
-import { addRefusal, type Refusal, type Refusals } from "../core/model/refusals.ts";
-import type { Clock, Timer } from "../ports/clock.ts";
-import type { Log } from "../ports/log.ts";
+import { addRefusal, type Refusals } from "../core/model/refusals.ts";
 import type { Store } from "../ports/store.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 /** Time between writes. A crash loses at most this much. */
 export const WRITE_MS = 5_000;
@@ -14,42 +12,38 @@ export const WRITE_MS = 5_000;
 type RefusalLogInput = {
   readonly store: Pick<Store, "refused">;
   readonly epoch: number;
-  readonly clock: Clock;
-  readonly log: Log;
 };
 
-export class RefusalLog {
+export class RefusalLog extends Controller {
   readonly #input: RefusalLogInput;
   #waiting: Refusals = new Map();
-  #timer: Timer | undefined;
 
-  constructor(input: RefusalLogInput) {
+  constructor(context: ControllerContext, input: RefusalLogInput) {
+    super(context, { name: "audit-log", firstRunAfterMs: WRITE_MS, retryMs: WRITE_MS });
     this.#input = input;
   }
 
   add({ actor, action, subject, message }: AuditDraft): void {
-    const nowMs = this.#input.clock.nowMs();
-    this.#keep({ actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
+    const nowMs = this.context.clock.nowMs();
+    addRefusal(this.#waiting, { actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
   }
 
-  /** Writes the waiting entries. Never rejects; entries that cannot be written now are tried again. */
-  async write(): Promise<void> {
-    this.#timer?.cancel();
-    this.#timer = undefined;
-    const refusals = [...this.#waiting.values()].flatMap((own) => [...own.values()]);
+  protected override async reconcile(): Promise<NextRunMs> {
+    await this.flush();
+    return WRITE_MS;
+  }
+
+  /** Writes the waiting entries. If that fails, it keeps them for the next try and rejects. */
+  override async flush(): Promise<void> {
+    const refusals = [...this.#waiting.values()].flatMap((byActor) => [...byActor.values()]);
     if (refusals.length === 0) return;
     this.#waiting = new Map();
-    const { store, epoch, log } = this.#input;
+    const { store, epoch } = this.#input;
     try {
       await store.refused(epoch, refusals);
     } catch (error) {
-      log.warn("refused requests are not in the audit log yet", { reason: reasonOf(error) });
-      for (const refusal of refusals) this.#keep(refusal);
+      for (const refusal of refusals) addRefusal(this.#waiting, refusal);
+      throw error;
     }
-  }
-
-  #keep(refusal: Refusal): void {
-    addRefusal(this.#waiting, refusal);
-    this.#timer ??= this.#input.clock.after(WRITE_MS, () => void this.write());
   }
 }

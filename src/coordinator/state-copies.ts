@@ -7,9 +7,7 @@ import type { PackedBackup } from "../core/model/backup.ts";
 import type { NodeId } from "../core/model/ids.ts";
 import type { Change, Node } from "../core/model/records.ts";
 import { type CopyHeader, copyName } from "../core/model/state-copy.ts";
-import type { Clock, Timer } from "../ports/clock.ts";
-import type { Log } from "../ports/log.ts";
-import type { CommitQueue } from "./commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 /** Several changes often come together. */
 const LOOK_EVERY_MS = 10_000;
@@ -20,9 +18,6 @@ const LAST_COPY_MS = 4_000;
 const OBSERVED: ReadonlySet<Change["kind"]> = new Set(["taskStatus", "nodeStatus"]);
 
 export type StateCopiesInput = {
-  readonly queue: Pick<CommitQueue, "state" | "revision" | "onCommit">;
-  readonly clock: Pick<Clock, "nowMs" | "bootMs" | "after">;
-  readonly log: Log;
   readonly backup: () => Promise<PackedBackup>;
   readonly seal: (header: CopyHeader, backup: Uint8Array) => Uint8Array;
   /** Connected nodes whose agents can take a copy. */
@@ -32,47 +27,44 @@ export type StateCopiesInput = {
 
 type Kept = { readonly revision: number; readonly sentMs: number; readonly at: string; readonly sizeBytes: number };
 
-export class StateCopies {
+export class StateCopies extends Controller {
   readonly #input: StateCopiesInput;
   readonly #kept = new Map<NodeId, Kept>();
   readonly #problems = new Map<NodeId, string>();
   /** The newest revision that is worth a copy. A start counts as a change. */
   #wanted: number;
-  #timer: Timer | undefined;
   #sending: Promise<void> | undefined;
 
-  constructor(input: StateCopiesInput) {
+  constructor(context: ControllerContext, input: StateCopiesInput) {
+    super(context, { name: "state-backups", firstRunAfterMs: LOOK_EVERY_MS, retryMs: LOOK_EVERY_MS });
     this.#input = input;
-    this.#wanted = input.queue.revision;
-    input.queue.onCommit((changes, revision) => {
+    this.#wanted = context.queue.revision;
+    context.queue.onCommit((changes, revision) => {
       if (changes.some(({ kind }) => !OBSERVED.has(kind))) this.#wanted = revision;
     });
   }
 
-  start(): void {
-    this.#timer = this.#input.clock.after(LOOK_EVERY_MS, () => {
-      void this.#look(COPY_EVERY_MS);
-      this.start();
-    });
+  protected override async reconcile(): Promise<NextRunMs> {
+    await this.#look(COPY_EVERY_MS);
+    return LOOK_EVERY_MS;
   }
 
-  /** Sends the last changes. Call it when no more can come. */
-  async stop(): Promise<void> {
-    const { clock } = this.#input;
-    this.#timer?.cancel();
+  /** Sends the last changes. Takes some seconds at most. */
+  override async flush(): Promise<void> {
+    const { clock } = this.context;
     const tooLong = Promise.withResolvers<void>();
     const timer = clock.after(LAST_COPY_MS, tooLong.resolve);
     const last = async (): Promise<void> => {
-      await this.#sending;
+      // a backup in progress may lack the last changes, and its failure is no reason to skip them
+      await this.#sending?.catch(() => undefined);
       await this.#look(0);
     };
-    await Promise.race([last(), tooLong.promise]);
-    timer.cancel();
+    await Promise.race([last(), tooLong.promise]).finally(() => timer.cancel());
   }
 
   /** The copies that were sent since this start, by name of the node. */
   list(): RecoveryView["copies"] {
-    const { node: nodes } = this.#input.queue.state;
+    const { node: nodes } = this.context.queue.state;
     return [...nodes.values()]
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map(({ id, name }) => {
@@ -92,22 +84,19 @@ export class StateCopies {
   }
 
   async #send(everyMs: number): Promise<void> {
-    const { clock, nodes, backup, seal, log } = this.#input;
+    const { clock } = this.context;
+    const { nodes, backup, seal } = this.#input;
     const isDue = ({ id }: Node): boolean => {
       const kept = this.#kept.get(id);
       return kept === undefined || (kept.revision < this.#wanted && clock.bootMs() - kept.sentMs >= everyMs);
     };
     const due = nodes().filter(isDue);
     if (due.length === 0) return;
-    try {
-      const { manifest, bytes } = await backup();
-      const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
-      const copy = seal({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
-      const kept = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: copy.length };
-      await Promise.all(due.map((node) => this.#sendTo(node, copyName(manifest), copy, kept)));
-    } catch (error) {
-      log.warn("no copy of the state was made", { reason: reasonOf(error) });
-    }
+    const { manifest, bytes } = await backup();
+    const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
+    const copy = seal({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
+    const kept = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: copy.length };
+    await Promise.all(due.map((node) => this.#sendTo(node, copyName(manifest), copy, kept)));
   }
 
   async #sendTo(node: Node, name: string, copy: Uint8Array, kept: Kept): Promise<void> {
@@ -118,7 +107,7 @@ export class StateCopies {
     } catch (error) {
       const reason = reasonOf(error);
       if (this.#problems.get(node.id) !== reason)
-        this.#input.log.warn("a node does not keep a copy of the state", { node: node.name, reason });
+        this.context.log.warn("a node does not keep a copy of the state", { node: node.name, reason });
       this.#problems.set(node.id, reason);
     }
   }

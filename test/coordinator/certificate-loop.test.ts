@@ -6,7 +6,7 @@ import { CertificateLoop } from "../../src/coordinator/loops/certificate-loop.ts
 import { emptyState } from "../../src/core/model/world.ts";
 import { type CertificateIssuer, IssueRefused, type IssueRequest } from "../../src/ports/certificate-issuer.ts";
 import type { Store } from "../../src/ports/store.ts";
-import { createLog } from "../../src/system/log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
 const DAY_MS = 86_400_000;
@@ -47,10 +47,9 @@ function start(refusal?: IssueRefused): {
   const ingress = [{ host: HOST, path: "/", port: 80, tls: "auto" }];
   state.service.set("s1", { id: "s1", version: 1, name: "web" } as never);
   state.serviceVersion.set("s1/1", { id: "s1/1", serviceId: "s1", version: 1, spec: { ingress } } as never);
-  const loop = new CertificateLoop({
-    queue: new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined }),
-    clock,
-    log: createLog("test"),
+  const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
+  const context = { ...controllerContext(clock), queue };
+  const loop = new CertificateLoop(context, {
     issuer: authority,
     maker: {
       newKey: () => "key",
@@ -67,7 +66,7 @@ function start(refusal?: IssueRefused): {
     lagging: () => [],
     troubles: () => new Map(),
   });
-  loop.wake();
+  loop.start();
   return { clock, authority, loop };
 }
 
@@ -83,6 +82,8 @@ test("a certificate that its authority wants replaced is renewed within the hour
   authority.advice = { fromMs: clock.nowMs() - 2_000, untilMs: clock.nowMs() - 1_000, goodForMs: 6 * 3_600_000 };
   await clock.advance(7 * 3_600_000);
   expect(authority.requests.length).toBeGreaterThanOrEqual(2);
+  // the advice stays in the past, which must not cause orders without a pause
+  expect(authority.requests.length).toBeLessThan(10);
   expect(authority.requests[1]).toMatchObject({ host: HOST, replaces: first });
   loop.stop();
 });

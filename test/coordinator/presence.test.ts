@@ -6,8 +6,8 @@ import { asId } from "../../src/core/model/ids.ts";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { PresenceLoop } from "../../src/coordinator/nodes/presence.ts";
 import type { Commit, Store } from "../../src/ports/store.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
 describe("presence", () => {
@@ -29,10 +29,8 @@ describe("presence", () => {
     });
     let changes = 0;
     const onChange = (): void => void changes++;
-    const loop = new PresenceLoop({
-      queue,
-      clock,
-      log: silentLog,
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceLoop(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange,
@@ -77,10 +75,8 @@ describe("presence", () => {
     };
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
-    const loop = new PresenceLoop({
-      queue,
-      clock,
-      log: silentLog,
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceLoop(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -110,10 +106,8 @@ describe("presence", () => {
     const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
-    const loop = new PresenceLoop({
-      queue,
-      clock,
-      log: silentLog,
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceLoop(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -141,10 +135,8 @@ describe("presence", () => {
     const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
-    const loop = new PresenceLoop({
-      queue,
-      clock,
-      log: silentLog,
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceLoop(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -178,10 +170,8 @@ describe("presence", () => {
       revision: 0,
       fatal: (error) => expect.fail(error.message),
     });
-    const loop = new PresenceLoop({
-      queue,
-      clock,
-      log: silentLog,
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceLoop(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => undefined,

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { RefusalLog, WRITE_MS } from "../../src/coordinator/refusal-log.ts";
 import { DiskFullError } from "../../src/core/model/errors.ts";
 import type { Refusal } from "../../src/core/model/refusals.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
 function logOn(clock: FakeClock): { log: RefusalLog; writes: (readonly Refusal[])[]; disk: { isFull: boolean } } {
@@ -14,7 +14,9 @@ function logOn(clock: FakeClock): { log: RefusalLog; writes: (readonly Refusal[]
     if (disk.isFull) throw new DiskFullError("the disk is full");
     writes.push(refusals);
   };
-  return { log: new RefusalLog({ store: { refused }, epoch: 1, clock, log: silentLog }), writes, disk };
+  const log = new RefusalLog(controllerContext(clock), { store: { refused }, epoch: 1 });
+  log.start();
+  return { log, writes, disk };
 }
 
 function refuse(log: RefusalLog, subject: string): void {
@@ -42,7 +44,7 @@ describe("the log of refused requests", () => {
     await clock.advance(2 * WRITE_MS);
     refuse(log, "shop_web");
     disk.isFull = false;
-    await log.write();
+    await log.flush();
     expect(writes).toMatchObject([[{ count: 2 }]]);
   });
 });

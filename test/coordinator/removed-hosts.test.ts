@@ -8,7 +8,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { CLEANUP_MS, type RemovedNode } from "../../src/core/model/left-on-hosts.ts";
 import { emptyState } from "../../src/core/model/world.ts";
 import type { Committed, Store } from "../../src/ports/store.ts";
-import { createLog } from "../../src/system/log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 
 const ID = asId<"node">("n2");
@@ -39,10 +39,8 @@ function begun(answer: () => Cleaning | Error) {
   };
   state.removedNode.set(ID, removed);
   const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
-  const hosts = new RemovedHosts({
-    queue,
-    clock,
-    log: createLog("test"),
+  const context = { ...controllerContext(clock), queue };
+  const hosts = new RemovedHosts(context, {
     clean: async (_removed, mayGoOn) => {
       tries.push(clock.bootMs());
       const answered = answer();
@@ -50,7 +48,7 @@ function begun(answer: () => Cleaning | Error) {
       return mayGoOn() ? answered : undefined;
     },
   });
-  hosts.look();
+  hosts.start();
   return { clock, events, tries, state, hosts };
 }
 

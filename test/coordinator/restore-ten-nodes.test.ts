@@ -8,6 +8,7 @@ import { seal, unseal } from "../../src/auth/seal.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { assembleCoordinator, beginState } from "../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
+import { ControllerRunner } from "../../src/coordinator/controllers/runner.ts";
 import { issuerSigners } from "../../src/coordinator/keys/begin.ts";
 import { createRestorer } from "../../src/coordinator/restore/restorer.ts";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
@@ -107,7 +108,7 @@ async function startCoordinator(
   const ports = { clock, random: createSystemRandom(), hasher: createHasher(), nextTick: createCalendar(), fatal };
   const begun = await beginState({ ...ports, store, loaded, founding: async () => first });
   const opened = (sealed: string): string => unseal(SECRET, sealed);
-  const { coordinator, start, stop } = assembleCoordinator({
+  const { coordinator, controllers } = assembleCoordinator({
     ...ports,
     ...begun,
     log: silentLog,
@@ -118,14 +119,15 @@ async function startCoordinator(
     unseal: opened,
     forget: () => undefined,
   });
-  start();
+  const runner = new ControllerRunner(controllers, silentLog);
+  runner.start();
   const { queue } = begun;
   return {
     queue,
     copy,
     isReady: () => [...queue.state.node.keys()].every((id) => coordinator.isReady(asId(id))),
     stop: async () => {
-      stop("it is stopped");
+      runner.stop("it is stopped");
       await queue.close("it is stopped");
       await store.close();
     },

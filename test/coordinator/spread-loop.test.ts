@@ -3,12 +3,12 @@
 import { describe, expect, test } from "vitest";
 import type { DavitEvent } from "../../src/core/model/records.ts";
 import type { TaskTemplate } from "../../src/core/model/service-spec.ts";
-import { type State, versionKey, type World } from "../../src/core/model/world.ts";
+import { versionKey } from "../../src/core/model/world.ts";
 import { isHealthy } from "../../src/core/facts/tasks.ts";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { SpreadLoop } from "../../src/coordinator/loops/spread-loop.ts";
 import type { Store } from "../../src/ports/store.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "../core/place/placing.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { template, type WorldModel } from "../fakes/world-model.ts";
@@ -46,8 +46,7 @@ class Story {
   }
 
   #start(): SpreadLoop {
-    const worldOf = (state: State): World => ({ ...this.world.world(), state });
-    const loop = new SpreadLoop({ queue: this.#queue, clock: this.#clock, log: silentLog, worldOf });
+    const loop = new SpreadLoop({ ...controllerContext(this.#clock, this.world), queue: this.#queue });
     loop.start();
     return loop;
   }

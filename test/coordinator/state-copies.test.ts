@@ -4,8 +4,8 @@ import { describe, expect, test } from "vitest";
 import { COPY_EVERY_MS, StateCopies } from "../../src/coordinator/state-copies.ts";
 import type { PackedBackup } from "../../src/core/model/backup.ts";
 import type { Change, Node } from "../../src/core/model/records.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
 const SERVICE = { op: "delete", kind: "service", id: "s" } as const satisfies Change;
@@ -25,17 +25,13 @@ class Sending {
     this.world.node("n1");
     this.world.node("n2");
     this.connected = [...this.world.state.node.values()];
-    this.copies = new StateCopies({
-      queue: {
-        state: this.world.state,
-        revision: 1,
-        onCommit: (listener) => {
-          this.#listener = (changes, revision) => listener(changes, revision, []);
-          return () => undefined;
-        },
-      },
-      clock: this.clock,
-      log: silentLog,
+    const context = controllerContext(this.clock, this.world);
+    const onCommit: typeof context.queue.onCommit = (listener) => {
+      this.#listener = (changes, revision) => listener(changes, revision, []);
+      return () => undefined;
+    };
+    const observed = { ...context, queue: { ...context.queue, onCommit } };
+    this.copies = new StateCopies(observed, {
       backup: async () => this.#backup(),
       seal: (_, bytes) => bytes,
       nodes: () => this.connected,
@@ -108,7 +104,7 @@ describe("copies of the state", () => {
     await sending.clock.advance(20_000);
     sending.take();
     sending.commit(SERVICE);
-    await sending.copies.stop();
+    await sending.copies.flush();
     expect(sending.take()).toEqual(["n1 2", "n2 2"]);
     await sending.clock.advance(COPY_EVERY_MS * 2);
     await settle();

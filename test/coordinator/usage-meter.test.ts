@@ -11,6 +11,7 @@ import { UsageMeter } from "../../src/coordinator/usage/usage-meter.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { TaskCounters, UsageReading } from "../../src/core/model/usage-counters.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { historyInMemory, steadyReading } from "../fakes/model-usage.ts";
 import { silentLog } from "../fakes/silent-log.ts";
@@ -33,11 +34,10 @@ class Measured {
 
   async start(file: HistoryFile = historyInMemory()): Promise<UsageMeter> {
     const { model, clock } = this;
-    const meter = new UsageMeter({
-      clock,
+    const log = { ...silentLog, warn: (message: string) => void this.warnings.push(message), with: () => log };
+    const context = { ...controllerContext(clock, model), log };
+    const meter = new UsageMeter(context, {
       file,
-      log: { ...silentLog, warn: (message) => void this.warnings.push(message) },
-      world: () => model.world(),
       ask: async (node) => {
         const reading = steadyReading(model.state, node, clock.bootMs());
         if (node.name === "n1") this.asked += 1;
@@ -144,7 +144,8 @@ test("the history is read from its file after a restart, and starts empty with a
   const [cluster, folder] = [new Measured(), dataDir()];
   const first = await cluster.start(historyFileIn(folder));
   await cluster.clock.advance(62_000);
-  await first.stop();
+  await first.flush();
+  first.stop();
   await cluster.clock.advance(60_000);
   const afterStart = async () => (await (await cluster.start(historyFileIn(folder))).history("web", 120)).cpuCores;
   expect([await afterStart(), readdirSync(folder), cluster.warnings]).toEqual([[0.1, null], ["usage.gz"], []]);
@@ -160,7 +161,8 @@ test("a history that cannot be saved stays in memory, and the log says so", asyn
   const cluster = new Measured();
   const meter = await cluster.start(historyFileIn(join(dataDir(), "gone")));
   await cluster.clock.advance(62_000);
-  await meter.stop();
+  await meter.flush();
+  meter.stop();
   expect((await meter.history("web", 60)).cpuCores).toEqual([0.1]);
   expect(cluster.warnings[0]).toContain("cannot save the history");
 });

@@ -8,11 +8,11 @@ import { unseal } from "../../src/auth/seal.ts";
 import { repositoryFormat } from "../../src/coordinator/nodes/restic-hosts.ts";
 import { VolumeBackups } from "../../src/coordinator/nodes/volume-backups.ts";
 import { backUpVolume, restoreVolume } from "../../src/core/commands/volume-backups.ts";
-import { applyChanges, type State, type World } from "../../src/core/model/world.ts";
+import type { State, World } from "../../src/core/model/world.ts";
 import { Shop } from "../core/commands/shop-with-data.ts";
 import { commandContext } from "../fakes/command-context.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
 
 /** What happens at the next call of a node: it works, or works without anybody hearing of it. */
 type Fate = "works" | "dies";
@@ -25,7 +25,7 @@ class Story {
   readonly done: string[] = [];
   readonly passwords = new Set<string | undefined>();
   readonly #fates: Fate[];
-  readonly #listeners = new Set<() => void>();
+  readonly context = controllerContext(this.clock, this.shop.world);
   #part: VolumeBackups;
 
   constructor(fates: readonly Fate[]) {
@@ -44,21 +44,8 @@ class Story {
       this.#part = this.#start();
       await new Promise(() => undefined);
     };
-    const { state } = this.shop.world;
-    const part = new VolumeBackups({
-      clock: this.clock,
-      log: silentLog,
-      state: () => state,
-      worldOf: this.worldOf,
-      commit: async (build) => {
-        applyChanges(state, build(state).changes);
-        for (const listener of this.#listeners) listener();
-      },
-      onChange: (listener) => {
-        this.#listeners.add(listener);
-        return () => void this.#listeners.delete(listener);
-      },
-      context: () => commandContext(this.clock.nowMs()),
+    const part = new VolumeBackups(this.context, {
+      commandContext: () => commandContext(this.clock.nowMs()),
       unseal: (sealed) => unseal(KEY, sealed),
       newPassword: (name) => secretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
       hosts: {

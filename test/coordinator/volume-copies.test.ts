@@ -8,12 +8,13 @@ import { VolumeCopies } from "../../src/coordinator/nodes/volume-copies.ts";
 import { promoteCopy } from "../../src/core/commands/promote-copy.ts";
 import { holdTransfer, moveVolume, transferArrived } from "../../src/core/commands/volume-transfers.ts";
 import { removeOldCopies } from "../../src/core/commands/volumes.ts";
+import { DiskFullError } from "../../src/core/model/errors.ts";
 import type { VolumeSpec } from "../../src/core/model/service-spec.ts";
 import type { VolumeCopy } from "../../src/core/model/volume-copy.ts";
-import { applyChanges, type State, type World } from "../../src/core/model/world.ts";
+import type { State, World } from "../../src/core/model/world.ts";
 import { Shop } from "../core/commands/shop-with-data.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
 
 /** What happens at the next call of a node: it works, fails, or works without anybody hearing of it. */
 type Fate = "works" | "fails" | "dies";
@@ -69,6 +70,7 @@ class Story {
   readonly shop = new Shop();
   readonly clock = new FakeClock(1_000_000, this.shop.world.nowMs);
   readonly hosts = new Hosts((what) => this.#called(what));
+  readonly context = controllerContext(this.clock, this.shop.world);
   readonly #fates: Fate[];
   #part: VolumeCopies;
 
@@ -93,15 +95,8 @@ class Story {
   }
 
   #start(): VolumeCopies {
-    const part = new VolumeCopies({
-      clock: this.clock,
-      log: silentLog,
-      state: () => this.shop.world.state,
-      worldOf: this.worldOf,
-      commit: async (build) => applyChanges(this.shop.world.state, build(this.shop.world.state).changes),
-      hosts: this.hosts.port(),
-    });
-    queueMicrotask(() => part.look());
+    const part = new VolumeCopies(this.context, { hosts: this.hosts.port() });
+    part.start();
     return part;
   }
 
@@ -154,6 +149,33 @@ test("a volume that moves to the node with its copy changes places with it", asy
   expect(story.record?.atMs).toBeUndefined();
   await story.wait(60_000);
   expect([shop.place, story.record?.atMs]).toEqual([shop.other, expect.any(Number)]);
+  story.stop();
+});
+
+test("a second copy is created, promoted and removed later if the coordinator's disk is full at first", async () => {
+  const story = new Story([], { promoteMs: 600_000 });
+  const { shop, context } = story;
+  async function withFullDisk(forMs: number, isUnchanged: () => boolean): Promise<void> {
+    context.disk.error = new DiskFullError("the disk is full");
+    for (let turn = 0; turn < 4; turn++) await story.wait(forMs / 4);
+    expect(isUnchanged()).toBe(true);
+    context.disk.error = undefined;
+    for (let turn = 0; turn < 2; turn++) await story.wait(70_000);
+  }
+  await withFullDisk(40_000, () => story.record === undefined);
+  expect(story.record?.atMs).toBeTypeOf("number");
+  const { volume } = shop.world.state;
+  const volumes = [...volume.values()];
+  for (const { copy: _copy, ...withoutCopy } of volumes) volume.set(withoutCopy.id, withoutCopy);
+  await withFullDisk(40_000, () => story.record !== undefined);
+  expect(story.record).toBeUndefined();
+  shop.run(removeOldCopies("data"));
+  shop.world.state.volumeDeletion.clear();
+  for (const withCopy of volumes) volume.set(withCopy.id, withCopy);
+  await story.wait(30_000);
+  shop.world.lose(shop.home);
+  await withFullDisk(600_000, () => shop.place !== shop.other);
+  expect(shop.place).toBe(shop.other);
   story.stop();
 });
 

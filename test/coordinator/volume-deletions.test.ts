@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import { VolumeDeletions } from "../../src/coordinator/nodes/volume-deletions.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import { createLog } from "../../src/system/log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
@@ -17,25 +16,8 @@ function begun(answer: (node: string) => boolean | Error) {
   const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), wasUsed: true }) as const);
   model.state.volumeDeletion.set("data", { id: "data", copies, askedAtMs: 0 });
   const tries: string[] = [];
-  const events: string[] = [];
-  const listeners = new Set<() => void>();
-  const tell = (): void => {
-    for (const listener of listeners) listener();
-  };
-  const deletions = new VolumeDeletions({
-    clock,
-    log: createLog("test"),
-    world: () => model.world(),
-    commit: async (build) => {
-      const outcome = build(model.state);
-      applyChanges(model.state, outcome.changes);
-      events.push(...(outcome.events ?? []).map(({ message }) => message));
-      tell();
-    },
-    onChange: (listener) => {
-      listeners.add(listener);
-      return () => void listeners.delete(listener);
-    },
+  const context = controllerContext(clock, model);
+  const deletions = new VolumeDeletions(context, {
     deleteOn: async (id) => {
       tries.push(id);
       const answered = answer(id);
@@ -43,17 +25,19 @@ function begun(answer: (node: string) => boolean | Error) {
       return answered;
     },
   });
-  return { clock, model, tries, events, deletions, tell };
+  deletions.start();
+  const events = (): readonly string[] => context.events.map(({ message }) => message);
+  return { clock, model, tries, events, deletions, tell: context.notify };
 }
 
 test("data is deleted on each node that answers, and on the others when they are back", async () => {
   const { model, tries, events, deletions, tell } = begun(() => true);
   model.lose(asId("n2"));
-  deletions.look();
-  deletions.look();
+  deletions.wake();
+  deletions.wake();
   await settle();
   expect(tries).toEqual(["n1"]);
-  expect(events).toEqual(["data of removed volume data deleted on n1"]);
+  expect(events()).toEqual(["data of removed volume data deleted on n1"]);
   model.comeBack(asId("n2"));
   tell();
   await settle();
@@ -66,10 +50,10 @@ test("a node that refuses is asked again ever less often, and its reason is kept
   const { clock, model, tries, events, deletions } = begun((node) =>
     node === "n2" && isHeld ? new Error("container backup has it") : false,
   );
-  deletions.look();
+  deletions.wake();
   await clock.advance(60 * MINUTE_MS);
   expect(tries.length).toBeLessThan(80);
-  expect(events).toEqual(["data of removed volume data cannot be deleted on n2: container backup has it"]);
+  expect(events()).toEqual(["data of removed volume data cannot be deleted on n2: container backup has it"]);
   isHeld = false;
   await clock.advance(MINUTE_MS);
   expect(model.state.volumeDeletion.size).toBe(0);

@@ -5,8 +5,7 @@ import { expect, test } from "vitest";
 import { VolumeTransfers } from "../../src/coordinator/nodes/volume-transfers.ts";
 import { moveVolume } from "../../src/core/commands/volume-transfers.ts";
 import type { State, World } from "../../src/core/model/world.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { Shop } from "../core/commands/shop-with-data.ts";
 
@@ -21,7 +20,7 @@ class Story {
   /** Whether each copy that was put in place was made while no task had the volume. */
   isClean = true;
   readonly #fates: Fate[];
-  readonly #listeners = new Set<() => void>();
+  readonly context = controllerContext(this.clock, this.shop.world);
   #part: VolumeTransfers;
 
   constructor(fates: readonly Fate[]) {
@@ -43,19 +42,7 @@ class Story {
       // nobody waits for this answer any more
       await new Promise(() => undefined);
     };
-    const part = new VolumeTransfers({
-      clock: this.clock,
-      log: silentLog,
-      state: () => this.shop.world.state,
-      worldOf: this.worldOf,
-      commit: async (build) => {
-        applyChanges(this.shop.world.state, build(this.shop.world.state).changes);
-        for (const listener of this.#listeners) listener();
-      },
-      onChange: (listener) => {
-        this.#listeners.add(listener);
-        return () => void this.#listeners.delete(listener);
-      },
+    const part = new VolumeTransfers(this.context, {
       hosts: {
         copy: (_from, _to, _volume, isLast) => call(isLast ? "copy last" : "copy"),
         place: () => call("place"),
@@ -63,7 +50,7 @@ class Story {
         tidy: async () => undefined,
       },
     });
-    queueMicrotask(() => part.look());
+    part.start();
     return part;
   }
 
@@ -72,7 +59,7 @@ class Story {
     for (let turn = 0; turn < 60; turn++) {
       await this.clock.advance(70_000);
       this.shop.go();
-      for (const listener of this.#listeners) listener();
+      this.context.notify();
       if (this.shop.world.state.volumeTransfer.size === 0) return true;
     }
     return false;

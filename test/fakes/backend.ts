@@ -31,8 +31,8 @@ import { readExecRequest } from "../../workers/agent/http/exec.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
 import { Chance } from "../sim/kernel/chance.ts";
 import { Life } from "../sim/kernel/scheduler.ts";
+import { controllerContext } from "./controller-context.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
-import { silentLog } from "./silent-log.ts";
 import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";
@@ -230,7 +230,9 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
   const secretKey = new Uint8Array(randomBytes(32));
   const copy = async () => ({ bytes: new TextEncoder().encode("a database"), revision: queue.revision });
   const coordinator = around.coordinatorOn(queue);
-  const usage = modelMeter(() => coordinator.worldOf(queue.state), clock);
+  const context = { ...controllerContext(clock, model), queue };
+  const usage = modelMeter({ ...context, worldOf: (state) => coordinator.worldOf(state) });
+  const refusals = new RefusalLog(context, { store, epoch: epoch.epoch });
   const backend = createBackend({
     ...around.hosts,
     queue,
@@ -242,7 +244,8 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     random,
     hasher,
     nextTick: createCalendar(),
-    refusals: new RefusalLog({ store, epoch: epoch.epoch, clock, log: silentLog }),
+    refusals,
+    controllers: () => [refusals.status(), usage.status()],
     backup: createBackups({ copy, secretKey, queue, chain, clock }),
     blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),

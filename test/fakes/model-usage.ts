@@ -1,13 +1,13 @@
 // The real meter of usage over a model world, whose agents count a steady load for each running task.
 
+import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
 import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
 import { UsageMeter } from "../../src/coordinator/usage/usage-meter.ts";
 import type { Node } from "../../src/core/model/records.ts";
 import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
-import { type State, versionKey, type World } from "../../src/core/model/world.ts";
+import { type State, versionKey } from "../../src/core/model/world.ts";
 import { emptyHistory } from "../../src/core/usage/history.ts";
 import type { Clock } from "../../src/ports/clock.ts";
-import { silentLog } from "./silent-log.ts";
 
 /** A task uses 0.05 cores, 32 MiB, and 1 and 4 KiB/s, a node ten times that. Each node routes 10 requests a second to a service, and 0.1 fail. */
 export function steadyReading(state: State, node: Node, bootMs: number): UsageReading {
@@ -42,19 +42,19 @@ export function historyInMemory(): HistoryFile {
 }
 
 /** The second between two readings passes on the nodes alone, so that measuring does not move the world of a test. */
-export function modelMeter(world: () => World, clock: Clock): UsageMeter {
+export function modelMeter(coordinatorContext: ControllerContext): UsageMeter {
+  const { clock } = coordinatorContext;
   let sleptMs = 0;
-  return new UsageMeter({
-    world,
-    clock: {
-      nowMs: () => clock.nowMs(),
-      bootMs: () => clock.bootMs(),
-      bootId: () => clock.bootId(),
-      after: (delayMs, run) => clock.after(delayMs, run),
-      sleep: async (delayMs) => void (sleptMs += delayMs),
-    },
-    ask: async (node) => steadyReading(world().state, node, clock.bootMs() + sleptMs),
+  const nodeClock: Clock = {
+    nowMs: () => clock.nowMs(),
+    bootMs: () => clock.bootMs(),
+    bootId: () => clock.bootId(),
+    after: (delayMs, run) => clock.after(delayMs, run),
+    sleep: async (delayMs) => void (sleptMs += delayMs),
+  };
+  const context = { ...coordinatorContext, clock: nodeClock };
+  return new UsageMeter(context, {
+    ask: async (node) => steadyReading(context.queue.state, node, clock.bootMs() + sleptMs),
     file: historyInMemory(),
-    log: silentLog,
   });
 }

@@ -84,7 +84,7 @@ export async function openRecorded(release: string): Promise<Opened> {
     forget: () => undefined,
   });
   const nowhere = new Proxy({}, { get: () => unreachable }) as never;
-  const refusals = new RefusalLog({ store, epoch: epoch.epoch, clock, log: silentLog });
+  const refusals = new RefusalLog(coordinator.context, { store, epoch: epoch.epoch });
   const backend = createBackend({
     blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
@@ -94,7 +94,8 @@ export async function openRecorded(release: string): Promise<Opened> {
     queue,
     store,
     coordinator,
-    usage: modelMeter(() => coordinator.worldOf(queue.state), clock),
+    usage: modelMeter({ ...coordinator.context, worldOf: (state) => coordinator.worldOf(state) }),
+    controllers: () => [],
     joins: nowhere,
     upgrades: nowhere,
     calls: nowhere,

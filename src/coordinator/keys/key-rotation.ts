@@ -1,13 +1,10 @@
 // Rotates the signing key without a restart. There is a new key every month. Old keys are kept as long as tokens that they signed may be in use. A
 // pure function decides what to do; this loop only calls it regularly.
 
-import { reasonOf } from "../../core/model/errors.ts";
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { Loop } from "../../ports/loop.ts";
-import type { CommitQueue, Draft } from "../commit-queue.ts";
+import type { Draft } from "../commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;
 /** A key signs for a month. */
@@ -58,27 +55,21 @@ export function rotate(
 }
 
 /** Checks at the start and then every hour. */
-export function startKeyRotation(input: {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly newKey: () => Promise<IssuerKey>;
-}): { stop(): void } {
-  const { queue, clock, log, newKey } = input;
-  async function look(): Promise<number> {
+export class KeyRotation extends Controller {
+  readonly #newKey: () => Promise<IssuerKey>;
+
+  constructor(context: ControllerContext, newKey: () => Promise<IssuerKey>) {
+    super(context, { name: "key-rotation", retryMs: LOOK_EVERY_MS });
+    this.#newKey = newKey;
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock, log } = this.context;
     const due = planKeys(queue.state, clock.nowMs());
     if (!due.isNewDue && due.drop.length === 0) return LOOK_EVERY_MS;
-    const made = due.isNewDue ? await newKey() : undefined;
-    await queue.commit((state) => rotate(state, clock.nowMs(), made));
-    log.info("the signing keys were replaced", { added: made?.id, dropped: due.drop.length });
+    const newKey = due.isNewDue ? await this.#newKey() : undefined;
+    await queue.commit((state) => rotate(state, clock.nowMs(), newKey));
+    log.info("the signing keys were replaced", { added: newKey?.id, dropped: due.drop.length });
     return LOOK_EVERY_MS;
   }
-  const loop = new Loop({
-    clock,
-    run: look,
-    onError: (error) => log.error("rotate keys", { reason: reasonOf(error) }),
-    retryMs: LOOK_EVERY_MS,
-  });
-  loop.wake();
-  return loop;
 }

@@ -14,10 +14,7 @@ import {
   type Proof,
   type RenewalAdvice,
 } from "../../ports/certificate-issuer.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { Loop } from "../../ports/loop.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;
 const AUTHORITY_LIFE_MS = 3_650 * DAY_MS;
@@ -38,13 +35,11 @@ type Advice = {
   /** Of the certificate that it is about. */
   readonly notBeforeMs: number | undefined;
   readonly window: RenewalAdvice | undefined;
+  readonly askedAtMs: number;
   readonly goodUntilMs: number;
 };
 
-export type CertificateContext = {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
-  readonly log: Log;
+export type CertificateLoopInput = {
   readonly issuer: CertificateIssuer;
   readonly maker: CertificateMaker;
   readonly dnsHook?: DnsHook | undefined;
@@ -58,47 +53,30 @@ export type CertificateContext = {
   readonly troubles: () => ReadonlyMap<string, string>;
 };
 
-export class CertificateLoop {
-  readonly #context: CertificateContext;
-  readonly #loop: Loop;
-  #isAsking = false;
-  #isAdvised = false;
+export class CertificateLoop extends Controller {
+  readonly #input: CertificateLoopInput;
   /** What its server advises for each certificate, by name, and until when that is good. Forgotten with a restart: then it is asked again. */
   readonly #advice = new Map<string, Advice>();
 
-  constructor(context: CertificateContext) {
-    this.#context = context;
-    this.#loop = new Loop({
-      clock: context.clock,
-      run: () => this.#look(),
-      onError: (error) => context.log.error("see to certificates", { reason: reasonOf(error) }),
-      retryMs: RETRY_MS,
-    });
-    context.queue.onCommit((changes) => {
-      if (changes.some(isOfInterest)) this.wake();
-    });
+  constructor(context: ControllerContext, input: CertificateLoopInput) {
+    super(context, { name: "certificates", wakeOn: isOfInterest, retryMs: RETRY_MS });
+    this.#input = input;
   }
 
-  /** Look again. */
-  wake(): void {
-    this.#loop.wake();
-  }
-
-  stop(): void {
-    this.#loop.stop();
-  }
-
-  /** Gives the milliseconds until something is due. */
-  async #look(): Promise<number | undefined> {
-    const { queue, clock, unitOf } = this.#context;
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock } = this.context;
+    const { unitOf } = this.#input;
     const { get, forget, nextMs } = planCertificates(queue.state, clock.nowMs(), unitOf, (record) =>
       this.#adviceFor(record),
     );
     if (forget.length > 0) await queue.commit((state) => forgotten(state, forget));
     for (const need of get.filter(({ source }) => source === "internal")) await this.#vouch(need);
     const [first] = get.filter(({ source }) => source === "acme");
-    if (first !== undefined && !this.#isAsking) this.#ask(first);
-    void this.#askAdvice();
+    // one order at a time, because public servers limit the rate of requests
+    if (first !== undefined) this.jobs.run("order", () => this.#issue(first));
+    for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
+    const unadvised = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
+    if (unadvised.length > 0) this.jobs.run("renewal advice", () => this.#askAdvice(unadvised));
     return nextMs === undefined ? undefined : Math.min(Math.max(nextMs - clock.nowMs(), 0), MAX_SLEEP_MS);
   }
 
@@ -108,42 +86,36 @@ export class CertificateLoop {
   }
 
   /** Asks about each certificate whose advice is old. What does not answer is asked again later; renewal does without. */
-  async #askAdvice(): Promise<void> {
-    if (this.#isAdvised) return;
-    this.#isAdvised = true;
-    const { certificate } = this.#context.queue.state;
-    for (const id of this.#advice.keys()) if (!certificate.has(id)) this.#advice.delete(id);
-    let isNew = false;
-    for (const record of certificate.values())
-      if (!this.#loop.isStopped && this.#needsAdvice(record)) isNew = (await this.#askAbout(record)) || isNew;
-    this.#isAdvised = false;
-    if (isNew) this.wake();
+  async #askAdvice(records: readonly Certificate[]): Promise<undefined> {
+    for (const record of records) if (!this.isStopped) await this.#askAbout(record);
   }
 
   #needsAdvice({ id, source, sealedPem, notBeforeMs }: Certificate): boolean {
     const known = this.#advice.get(id);
-    const isGood = known?.notBeforeMs === notBeforeMs && this.#context.clock.nowMs() < (known?.goodUntilMs ?? 0);
+    const nowMs = this.context.clock.nowMs();
+    // also for a new certificate: a server that always advises a renewal must not cause an endless series of orders
+    if (known !== undefined && nowMs < known.askedAtMs + MIN_ADVICE_MS) return false;
+    const isGood = known?.notBeforeMs === notBeforeMs && nowMs < (known?.goodUntilMs ?? 0);
     return source === "acme" && sealedPem !== undefined && !isGood;
   }
 
-  /** Whether the advice is another one than before. */
-  async #askAbout({ id, sealedPem = "", notBeforeMs }: Certificate): Promise<boolean> {
-    const { clock, issuer, log, unseal } = this.#context;
+  async #askAbout({ id, sealedPem = "", notBeforeMs }: Certificate): Promise<void> {
+    const { clock, log } = this.context;
+    const { issuer, unseal } = this.#input;
     let window: RenewalAdvice | undefined;
     try {
       window = await issuer.renewal(unseal(sealedPem));
     } catch (error) {
       log.info("no advice on a certificate's renewal", { host: id, reason: reasonOf(error) });
     }
-    const before = this.#advice.get(id)?.window;
     const goodForMs = Math.max(window?.goodForMs ?? ADVICE_RETRY_MS, MIN_ADVICE_MS);
-    this.#advice.set(id, { notBeforeMs, window, goodUntilMs: clock.nowMs() + goodForMs });
-    return window?.fromMs !== before?.fromMs || window?.untilMs !== before?.untilMs;
+    this.#advice.set(id, { notBeforeMs, window, askedAtMs: clock.nowMs(), goodUntilMs: clock.nowMs() + goodForMs });
   }
 
   /** A certificate of the cluster's own authority. */
   async #vouch(need: CertificateNeed): Promise<void> {
-    const { queue, clock, maker, seal, unseal } = this.#context;
+    const { queue, clock } = this.context;
+    const { maker, seal, unseal } = this.#input;
     const authority = await this.#authority();
     const keyPem = maker.newKey();
     const chainPem = maker.newCertificate({
@@ -158,7 +130,8 @@ export class CertificateLoop {
   }
 
   async #authority(): Promise<Authority> {
-    const { queue, clock, maker, seal } = this.#context;
+    const { queue, clock } = this.context;
+    const { maker, seal } = this.#input;
     const known = queue.state.authority.get("internal");
     if (known !== undefined) return known;
     const keyPem = maker.newKey();
@@ -174,19 +147,9 @@ export class CertificateLoop {
     return record;
   }
 
-  /** One at a time: a public server counts how often it is asked. */
-  #ask(need: CertificateNeed): void {
-    this.#isAsking = true;
-    this.#issue(need)
-      .catch((error: unknown) => this.#context.log.error("keep a certificate", { reason: reasonOf(error) }))
-      .finally(() => {
-        this.#isAsking = false;
-        this.wake();
-      });
-  }
-
-  async #issue(need: CertificateNeed): Promise<void> {
-    const { queue, clock, log, issuer, maker, seal, unseal } = this.#context;
+  async #issue(need: CertificateNeed): Promise<undefined> {
+    const { queue, clock, log } = this.context;
+    const { issuer, maker, seal, unseal } = this.#input;
     const { directoryUrl } = issuer;
     const account = queue.state.acmeAccount.get(directoryUrl);
     const accountKey = account === undefined ? maker.newKey() : unseal(account.sealedKey);
@@ -229,7 +192,8 @@ export class CertificateLoop {
 
   /** Resolves when it can be looked at, with what may be in its way. */
   async #prove(need: CertificateNeed, proof: Proof, cleanups: (() => Promise<void>)[]): Promise<string> {
-    const { queue, clock, lagging, troubles, dnsHook } = this.#context;
+    const { queue, clock } = this.context;
+    const { lagging, troubles, dnsHook } = this.#input;
     if (proof.kind === "dns") {
       cleanups.push(async () => dnsHook?.("cleanup", proof.name, proof.value));
       await dnsHook?.("present", proof.name, proof.value);

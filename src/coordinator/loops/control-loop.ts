@@ -1,19 +1,15 @@
 // Looks at the world and commits what the planner says, until the planner says nothing more. It takes no arguments: a wake-up means
 // "look again", so a lost wake-up costs time and nothing else. One look is under way at a time; time-based steps wake it exactly.
 
-import { reasonOf } from "../../core/model/errors.ts";
 import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
 import type { NextTick } from "../../core/model/job.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
-import { applyChanges, copyState, type MutableState, type State, type World } from "../../core/model/world.ts";
+import { applyChanges, copyState, type MutableState, type State } from "../../core/model/world.ts";
 import { type Plan, plan } from "../../core/plan/plan.ts";
 import { changesOf, describeStep, eventOf, type Step } from "../../core/plan/step.ts";
 import { volumesMade } from "../../core/work/volumes-made.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { Loop } from "../../ports/loop.ts";
 import type { Random } from "../../ports/random.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
 
 /** Passes of the planner before a commit: each sees what the one before did. A plan that does not come to rest in so many is a bug, and is said to be one. */
@@ -30,28 +26,15 @@ const MAX_SLEEP_MS = 30_000;
 const RECHECK_SLEEP_MS = 1_000;
 
 export type ControlLoopInput = {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
-  /** The world around a state: presence, measurements, progress of nodes. */
-  readonly worldOf: (state: State) => World;
   readonly nextTick: NextTick;
   /** Called when a look has left nothing to do until something changes. */
   readonly onRest: () => void;
 };
 
-export type LoopReport = {
-  readonly atMs: number;
-  readonly passes: number;
-  readonly steps: readonly string[];
-  readonly error?: string;
-};
-
 /** What one look found: sentences of its steps, and the date of the next. */
 type Look = {
   readonly steps: string[];
-  readonly passes: number;
   readonly wakeAtMs: number | undefined;
   /** Not all that is to be done: look again at once. */
   readonly isCut: boolean;
@@ -60,29 +43,20 @@ type Look = {
 
 type Done = { readonly changes: Change[]; readonly events: EventDraft[]; readonly steps: string[]; passes: number };
 
-export class ControlLoop {
+export class ControlLoop extends Controller {
   readonly #input: ControlLoopInput;
   readonly #upToDate: UpToDateServices;
-  readonly #loop: Loop;
   #wakeAtMs: number | undefined;
-  #report: LoopReport = { atMs: 0, passes: 0, steps: [] };
-  /** Why the last look failed: an error that stays is logged once. */
-  #failure: string | undefined;
 
-  constructor(input: ControlLoopInput) {
+  constructor(context: ControllerContext, input: ControlLoopInput) {
+    super(context, { name: "scheduler", wakeOn: "any change", retryMs: RETRY_MS });
     this.#input = input;
-    this.#upToDate = new UpToDateServices(input.queue.state);
-    this.#loop = new Loop({
-      clock: input.clock,
-      run: () => this.#look(),
-      onError: (error) => this.#complain(error),
-      retryMs: RETRY_MS,
-    });
+    this.#upToDate = new UpToDateServices(context.queue.state);
   }
 
   /** Nothing is to be done until something changes, or until its time comes. */
   get isAtRest(): boolean {
-    return !this.#loop.isRunning && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.#input.clock.nowMs();
+    return !this.isReconciling && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.context.clock.nowMs();
   }
 
   /** Call it when nodes have applied newer routes. */
@@ -91,53 +65,37 @@ export class ControlLoop {
     this.wake();
   }
 
-  /** Call it with each commit, in order, and wake the loop. */
+  /** Call it with each commit, in order. */
   follow(changes: readonly Change[]): void {
     this.#upToDate.follow(changes);
   }
 
-  /** What the last look that did something did. */
-  get report(): LoopReport {
-    return this.#report;
-  }
-
-  wake(): void {
-    this.#loop.wake();
-  }
-
-  stop(): void {
-    this.#loop.stop();
-  }
-
-  async #look(): Promise<number> {
-    const { queue, clock, log, onRest } = this.#input;
-    const outcome = await queue.commit((state) => this.#draft(state));
-    const { steps, passes, wakeAtMs, isCut, tookMs } = outcome.result;
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { clock, log } = this.context;
+    const { steps, wakeAtMs, isCut, tookMs } = await this.#commitPlan();
     this.#wakeAtMs = wakeAtMs;
-    this.#failure = undefined;
     if (isCut) this.wake();
-    if (steps.length > 0) {
-      this.#report = { atMs: clock.nowMs(), passes, steps };
-      for (const step of steps) log.info(step);
-    }
-    if (this.#loop.isWoken && tookMs > LONG_LOOK_MS) await clock.sleep(tookMs);
-    if (!this.#loop.isWoken && !this.#loop.isStopped) onRest();
+    for (const step of steps) log.info(step);
+    if (this.isWoken && tookMs > LONG_LOOK_MS) await clock.sleep(tookMs);
+    if (!this.isWoken && !this.isStopped) this.#input.onRest();
     return this.#sleepMs();
   }
 
-  #complain(error: unknown): void {
-    const { clock, log } = this.#input;
-    // what was planned on may never have come to be
-    this.#upToDate.forget();
-    const reason = reasonOf(error);
-    this.#report = { atMs: clock.nowMs(), passes: 0, steps: [], error: reason };
-    if (reason !== this.#failure) log.error("control loop", { reason });
-    this.#failure = reason;
-    this.#wakeAtMs = clock.nowMs() + RETRY_MS;
+  async #commitPlan(): Promise<Look> {
+    const { queue, clock } = this.context;
+    try {
+      return (await queue.commit((state) => this.#draft(state))).result;
+    } catch (error) {
+      // the cache may describe changes that were never committed
+      this.#upToDate.forget();
+      this.#wakeAtMs = clock.nowMs() + RETRY_MS;
+      throw error;
+    }
   }
 
   #draft(state: State): { changes: Change[]; events: EventDraft[]; result: Look } {
-    const { clock, random, worldOf, nextTick } = this.#input;
+    const { clock, worldOf } = this.context;
+    const { random, nextTick } = this.#input;
     const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
     const nowMs = clock.nowMs();
     const startedMs = clock.bootMs();
@@ -150,7 +108,7 @@ export class ControlLoop {
       const found = plan(world, nowMs, newId, nextTick, { limit: MAX_STEPS, isSettled });
       this.#upToDate.add(found.settled, startedMs);
       // what another change of its group makes is not followed yet
-      if (isFirst && on === this.#input.queue.state) this.#checkOverlooked(rechecked, found, on);
+      if (isFirst && on === this.context.queue.state) this.#checkOverlooked(rechecked, found, on);
       return found;
     };
     const found = volumesMade(state);
@@ -161,10 +119,10 @@ export class ControlLoop {
     let next = planOf(scratch ?? state);
     if (next.steps.length > 0) next = this.#untilRest(scratch ?? copyState(state), next, planOf, done);
     const isCut = done.steps.length >= MAX_STEPS;
-    const { changes, events, steps, passes } = done;
+    const { changes, events, steps } = done;
     const tookMs = clock.bootMs() - startedMs;
     const wakeAtMs = earlier(next.wakeAtMs, this.#upToDate.nextMs);
-    return { changes, events, result: { steps, passes, wakeAtMs, isCut, tookMs } };
+    return { changes, events, result: { steps, wakeAtMs, isCut, tookMs } };
   }
 
   /** Logs work for a service whose change was overlooked: it is done now, but late. */
@@ -172,7 +130,7 @@ export class ControlLoop {
     if (rechecked.length === 0 || steps.length >= MAX_STEPS) return;
     const found = new Set<string>(settled.map(({ id }) => id));
     for (const id of rechecked.filter((one) => !found.has(one)))
-      this.#input.log.error("a service was overlooked: please report this as a bug of davit", {
+      this.context.log.error("a service was overlooked: please report this as a bug of davit", {
         service: state.service.get(id)?.name ?? id,
         first: describe(steps, state),
       });
@@ -185,7 +143,7 @@ export class ControlLoop {
       done.passes += 1;
       if (done.passes > MAX_PASSES) {
         const step = describe(next.steps, scratch);
-        this.#input.log.error("the plan does not come to rest; going on with what there is", { step });
+        this.context.log.error("the plan does not come to rest; going on with what there is", { step });
         break;
       }
       for (const step of next.steps) {
@@ -205,7 +163,7 @@ export class ControlLoop {
 
   /** Until the date that the last plan named, the one that found nothing left to do. */
   #sleepMs(): number {
-    const { clock } = this.#input;
+    const { clock } = this.context;
     const delayMs = (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) - clock.nowMs();
     const longestMs = this.#upToDate.hasOldOnes(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
     return Math.min(Math.max(delayMs, 1), longestMs);

@@ -1,30 +1,18 @@
 // Gives services their spread back: where all tasks of one are on one node although others have had room for a while, some move. How long
 // there was room is kept in memory, so a new start of the coordinator begins that time anew; the moves are stored, and go on after it.
 
-import { reasonOf } from "../../core/model/errors.ts";
 import type { ServiceId } from "../../core/model/ids.ts";
 import type { Service } from "../../core/model/records.ts";
-import type { State, World } from "../../core/model/world.ts";
 import { spreadOut } from "../../core/commands/rebalance.ts";
 import { spanOf } from "../../core/facts/rollouts.ts";
 import { areTasksMoving, crowdedServices } from "../../core/place/rebalance.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { Loop } from "../../ports/loop.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** Other nodes must have had room for so long: longer than a host takes to boot, or a user to look after what failed. */
 export const ROOM_MS = 300_000;
 /** Moves that do not work end where they began. Each further attempt waits twice as long; after these none follows until the service changes. */
 export const MAX_ATTEMPTS = 3;
 const LOOK_MS = 10_000;
-
-export type SpreadLoopContext = {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly worldOf: (state: State) => World;
-};
 
 /** One service whose tasks are all on one node. */
 type Watched = {
@@ -35,31 +23,15 @@ type Watched = {
   readonly roomSinceMs: number | undefined;
 };
 
-export class SpreadLoop {
-  readonly #context: SpreadLoopContext;
+export class SpreadLoop extends Controller {
   #watched: ReadonlyMap<ServiceId, Watched> = new Map();
-  readonly #loop: Loop;
 
-  constructor(context: SpreadLoopContext) {
-    this.#context = context;
-    this.#loop = new Loop({
-      clock: context.clock,
-      run: () => this.#look(),
-      onError: (error) => context.log.error("cannot spread a service", { reason: reasonOf(error) }),
-      retryMs: LOOK_MS,
-    });
+  constructor(context: ControllerContext) {
+    super(context, { name: "rebalance", firstRunAfterMs: LOOK_MS, retryMs: LOOK_MS });
   }
 
-  start(): void {
-    this.#loop.wakeIn(LOOK_MS);
-  }
-
-  stop(): void {
-    this.#loop.stop();
-  }
-
-  async #look(): Promise<number> {
-    const { queue, clock, worldOf } = this.#context;
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock, worldOf } = this.context;
     const world = worldOf(queue.state);
     const bootMs = clock.bootMs();
     const crowded = crowdedServices(world, clock.nowMs());
@@ -75,7 +47,7 @@ export class SpreadLoop {
   }
 
   async #spread({ id }: Service): Promise<void> {
-    const { queue, clock, worldOf } = this.#context;
+    const { queue, clock, worldOf } = this.context;
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
     const attempts = watched.attempts + 1;

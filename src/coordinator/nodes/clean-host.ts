@@ -8,17 +8,13 @@ import { removeHost } from "../../ssh/bootstrap/remove-host.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
 import { finalRefusal } from "../../ssh/refusals.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import type { ControllerContext } from "../controllers/controller.ts";
 import { type Cleaning, RemovedHosts } from "./removed-hosts.ts";
 
 /** Cleans hosts over the coordinator's own SSH connections. */
-export function createRemovedHosts(queue: CommitQueue, clock: Clock, log: Log, links: NodeLinks): RemovedHosts {
-  return new RemovedHosts({
-    queue,
-    clock,
-    log: log.with({ part: "removed" }),
-    clean: (removed, mayGoOn) => cleanHost(links, removed, clock, mayGoOn),
+export function createRemovedHosts(context: ControllerContext, links: NodeLinks): RemovedHosts {
+  return new RemovedHosts(context, {
+    clean: (removed, mayGoOn) => cleanHost(links, removed, context.clock, mayGoOn),
   });
 }
 

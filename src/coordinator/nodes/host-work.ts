@@ -19,9 +19,11 @@ import { type AgentClient, createAgentClient } from "../agent-client/client.ts";
 import { createHostStream } from "../agent-client/host-stream.ts";
 import { type BackendInput, commandContexts } from "../backend.ts";
 import type { CommitQueue } from "../commit-queue.ts";
+import type { Controller } from "../controllers/controller.ts";
 import type { Coordinator } from "../coordinator.ts";
+import { ImageCollector } from "../images/image-collector.ts";
+import { ImageDelivery } from "../images/image-delivery.ts";
 import { createImageHosts } from "../images/image-hosts.ts";
-import { ImageKeeper } from "../images/image-keeper.ts";
 import type { Trust } from "../keys/trust.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
 import { AgentUpgrades } from "./agent-upgrades.ts";
@@ -69,37 +71,19 @@ type HostWork = Pick<
 > & {
   /** Commands as root, through the node's agent. */
   readonly commands: (node: Node) => HostCommands;
-  readonly start: () => void;
-  readonly stop: () => void;
+  readonly controllers: readonly Controller[];
 };
 
 export function createHostWork(input: HostWorkInput): HostWork {
-  const { queue, clock, log, links, coordinator, trust } = input;
+  const { links, coordinator, trust, blobs } = input;
+  const { context } = coordinator;
   const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
-  const removedHosts = createRemovedHosts(queue, clock, log, links);
+  const removedHosts = createRemovedHosts(context, links);
   const deletions = createVolumeDeletions(input, agentShell);
   const hosts = waysToVolumes(input, agents);
   const volumes = createVolumeHosts(hosts);
-  const transfers = new VolumeTransfers({
-    clock,
-    log: log.with({ part: "volumes" }),
-    state: () => queue.state,
-    worldOf: (state) => coordinator.worldOf(state),
-    commit: (build) => queue.commit(build),
-    onChange: (listener) => coordinator.onChange(listener),
-    hosts: volumes,
-  });
   const backups = createVolumeBackups(input, createResticHosts(hosts));
-  const copies = new VolumeCopies({
-    clock,
-    log: log.with({ part: "volumes" }),
-    state: () => queue.state,
-    worldOf: (state) => coordinator.worldOf(state),
-    commit: (build) => queue.commit(build),
-    hosts: createCopyHosts(hosts),
-  });
-  const images = createImageKeeper(input, agents);
   return {
     joins: new Joins({
       ...input,
@@ -114,34 +98,16 @@ export function createHostWork(input: HostWorkInput): HostWork {
     cleaningMessageOf: (id) => removedHosts.messageOf(id),
     shell: (node) => links.shell(node),
     commands: agentShell,
-    start: () => {
-      removedHosts.look();
-      deletions.look();
-      transfers.look();
-      backups.start();
-      copies.look();
-      images.start();
-    },
-    stop: () => {
-      removedHosts.stop();
-      deletions.stop();
-      transfers.stop();
-      backups.stop();
-      copies.stop();
-      images.stop();
-    },
+    controllers: [
+      removedHosts,
+      deletions,
+      new VolumeTransfers(context, { hosts: volumes }),
+      backups,
+      new VolumeCopies(context, { hosts: createCopyHosts(hosts) }),
+      new ImageCollector(context, blobs),
+      new ImageDelivery(context, { blobs, hosts: createImageHosts(agents, blobs) }),
+    ],
   };
-}
-
-function createImageKeeper({ queue, coordinator, clock, log, blobs }: HostWorkInput, agents: AgentClient): ImageKeeper {
-  return new ImageKeeper({
-    queue,
-    clock,
-    blobs,
-    log: log.with({ part: "images" }),
-    world: () => coordinator.worldOf(queue.state),
-    hosts: createImageHosts(agents, blobs),
-  });
 }
 
 function waysToVolumes({ queue, clock, log }: HostWorkInput, agents: AgentClient): VolumeHostsInput {
@@ -152,15 +118,10 @@ function waysToVolumes({ queue, clock, log }: HostWorkInput, agents: AgentClient
 
 /** Deletes the data of removed volumes with the nodes' own engines. */
 function createVolumeDeletions(
-  { queue, coordinator, clock, log }: HostWorkInput,
+  { queue, coordinator }: HostWorkInput,
   agentShell: (node: Node) => HostCommands,
 ): VolumeDeletions {
-  return new VolumeDeletions({
-    clock,
-    log: log.with({ part: "volumes" }),
-    world: () => coordinator.worldOf(queue.state),
-    commit: (build) => queue.commit(build),
-    onChange: (listener) => coordinator.onChange(listener),
+  return new VolumeDeletions(coordinator.context, {
     deleteOn: async (id, volume, wasUsed) => {
       const node = queue.state.node.get(id);
       if (node === undefined) return false;
@@ -172,15 +133,9 @@ function createVolumeDeletions(
 const PASSWORD_BYTES = 32;
 
 function createVolumeBackups(input: HostWorkInput, hosts: ResticHosts): VolumeBackups {
-  const { queue, coordinator, clock, log, random, unseal, sealSecret } = input;
-  return new VolumeBackups({
-    clock,
-    log: log.with({ part: "backups" }),
-    state: () => queue.state,
-    worldOf: (state) => coordinator.worldOf(state),
-    commit: (build) => queue.commit(build),
-    onChange: (listener) => coordinator.onChange(listener),
-    context: commandContexts(input),
+  const { coordinator, random, unseal, sealSecret } = input;
+  return new VolumeBackups(coordinator.context, {
+    commandContext: commandContexts(input),
     hosts,
     unseal,
     // as a text, so that a person can type it

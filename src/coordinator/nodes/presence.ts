@@ -14,9 +14,8 @@ import {
   startLeases,
   tickLeases,
 } from "../../core/lease/leases.ts";
-import type { Clock, Timer } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import type { Timer } from "../../ports/clock.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { nodeEvent } from "./observations.ts";
 
 /** A lost node is noticed at most this late. With ten nodes, a check takes microseconds. */
@@ -25,9 +24,6 @@ const KEPT_LOSSES = 5;
 const RECORD_AGAIN_MS = 1_000;
 
 export type PresenceInput = {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Tries to reach a silent node through another one. True if it is connected afterwards. */
   readonly probeThrough: (id: NodeId) => Promise<boolean>;
   /** True if the node's host was shut down normally. */
@@ -36,32 +32,32 @@ export type PresenceInput = {
   readonly onChange: () => void;
 };
 
-export class PresenceLoop {
+export class PresenceLoop extends Controller {
   readonly #input: PresenceInput;
   #table: LeaseTable;
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #connecting: ReadonlySet<NodeId> = new Set();
-  #timer: Timer | undefined;
   #soon: Timer | undefined;
   #isRecording = false;
   /** Why the last commit failed. A lasting error is logged once. */
   #failure: string | undefined;
-  #stopped = false;
 
-  constructor(input: PresenceInput) {
+  constructor(context: ControllerContext, input: PresenceInput) {
+    super(context, { name: "leases", firstRunAfterMs: TICK_MS, retryMs: TICK_MS });
     this.#input = input;
-    const ids = [...input.queue.state.node.values()].map((node) => node.id);
-    this.#table = startLeases(ids, input.clock.bootMs());
+    const ids = [...context.queue.state.node.values()].map((node) => node.id);
+    this.#table = startLeases(ids, context.clock.bootMs());
   }
 
-  start(): void {
-    this.#tick();
+  /** The other controllers need the presence of nodes in their first run. */
+  override start(): void {
+    super.start();
+    this.#judge();
   }
 
-  stop(): void {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    this.#soon?.cancel();
+  protected override reconcile(): NextRunMs {
+    this.#judge();
+    return TICK_MS;
   }
 
   get presence(): ReadonlyMap<NodeId, Presence> {
@@ -76,7 +72,7 @@ export class PresenceLoop {
   /** For how long each node has been silent, exactly as of now, because timers are set by it. */
   get silentMs(): (id: NodeId) => number {
     const table = this.#table;
-    const nowMs = this.#input.clock.bootMs();
+    const nowMs = this.context.clock.bootMs();
     return (id) => silenceOf(table, id, nowMs, TICK_MS);
   }
 
@@ -89,12 +85,12 @@ export class PresenceLoop {
    * comes from the pause, or nodes that seem connected but are not.
    */
   catchUp(): void {
-    if (this.#input.clock.bootMs() - this.#table.tickedMs > TICK_MS) this.#judge();
+    if (this.context.clock.bootMs() - this.#table.tickedMs > TICK_MS) this.#judge();
   }
 
   /** Records a heartbeat of a node. */
   heartbeat(id: NodeId): void {
-    this.#table = heartbeatReceived(this.#table, id, this.#input.clock.bootMs());
+    this.#table = heartbeatReceived(this.#table, id, this.context.clock.bootMs());
     if (this.#presence.get(id) !== "ready") this.#judgeSoon();
   }
 
@@ -105,20 +101,14 @@ export class PresenceLoop {
 
   /** Runs once per turn of the event loop, because all connections may break at the same time. */
   #judgeSoon(): void {
-    this.#soon ??= this.#input.clock.after(0, () => {
+    this.#soon ??= this.context.clock.after(0, () => {
       this.#soon = undefined;
-      if (!this.#stopped) this.#judge();
+      if (!this.isStopped) this.#judge();
     });
   }
 
-  #tick(): void {
-    if (this.#stopped) return;
-    this.#judge();
-    this.#timer = this.#input.clock.after(TICK_MS, () => this.#tick());
-  }
-
   #judge(): void {
-    const { queue, clock } = this.#input;
+    const { queue, clock } = this.context;
     const known = [...queue.state.node.values()];
     const dead = new Set(known.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
     const wasSuspended = this.#table.failoverSuspended;
@@ -150,7 +140,7 @@ export class PresenceLoop {
   }
 
   #announceFailover(isSuspended: boolean): void {
-    const { queue, log } = this.#input;
+    const { queue, log } = this.context;
     const message = isSuspended
       ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run davit node ls. If a node is really dead, run davit node confirm-dead NODE"
       : "failover is active again: enough nodes respond";
@@ -172,7 +162,7 @@ export class PresenceLoop {
     // a waiting commit saves the state at the time when it runs
     if (this.#isRecording) return;
     this.#isRecording = true;
-    const { queue, clock } = this.#input;
+    const { queue, clock } = this.context;
     queue
       .commit((state) => {
         this.#isRecording = false;
@@ -183,7 +173,7 @@ export class PresenceLoop {
       .then(() => void (this.#failure = undefined))
       .catch((error: unknown) => {
         const reason = reasonOf(error);
-        if (reason !== this.#failure) this.#input.log.error("cannot save which nodes are lost", { reason });
+        if (reason !== this.#failure) this.context.log.error("cannot save which nodes are lost", { reason });
         this.#failure = reason;
         this.#recordAgain();
       });
@@ -192,9 +182,9 @@ export class PresenceLoop {
   /** Tries again after a failure such as a full disk. Otherwise the next try would wait for the next change. */
   #recordAgain(): void {
     this.#isRecording = true;
-    this.#input.clock.after(RECORD_AGAIN_MS, () => {
+    this.context.clock.after(RECORD_AGAIN_MS, () => {
       this.#isRecording = false;
-      if (!this.#stopped) this.#record();
+      if (!this.isStopped) this.#record();
     });
   }
 }

@@ -6,10 +6,8 @@ import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { RemovedNode } from "../../core/model/left-on-hosts.ts";
 import type { EventDraft } from "../../core/model/records.ts";
-import type { Clock, Timer } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
 import type { FinalRefusal } from "../../ssh/refusals.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**
  * `cleaned`: nothing of the node is left there. Refusals are final only if they last, because a host that is starting may refuse everybody for a
@@ -26,52 +24,49 @@ const SHARE_OF_AGE = 0.1;
 const REFUSED_FOR_MS = 600_000;
 
 export type RemovedHostsInput = {
-  readonly queue: CommitQueue;
-  readonly clock: Clock;
-  readonly log: Log;
   /** Resolves with undefined if `mayGoOn` returned false. Rejects if another try can succeed. */
   readonly clean: (removed: RemovedNode, mayGoOn: () => boolean) => Promise<Cleaning | undefined>;
 };
 
-export class RemovedHosts {
+export class RemovedHosts extends Controller {
   readonly #input: RemovedHostsInput;
   /** Why the last try failed, by node. */
   readonly #messages = new Map<NodeId, string>();
   readonly #refusedSinceMs = new Map<NodeId, number>();
-  readonly #timers = new Map<NodeId, Timer>();
-  readonly #trying = new Map<NodeId, Promise<void>>();
+  /** Boot time of the next try, by node. */
+  readonly #dueAtMs = new Map<NodeId, number>();
+  readonly #trying = new Map<NodeId, Promise<unknown>>();
   /** Nodes whose host is being cleaned right now. This must not be interrupted. */
   readonly #removing = new Set<NodeId>();
   #joins = 0;
-  #isStopped = false;
 
-  constructor(input: RemovedHostsInput) {
-    this.#input = input;
-    input.queue.onCommit((changes) => {
-      if (changes.some(({ kind }) => ["removedNode", "volumePin", "volumeDeletion"].includes(kind))) this.look();
+  constructor(context: ControllerContext, input: RemovedHostsInput) {
+    super(context, {
+      name: "removed-hosts",
+      wakeOn: ({ kind }) => ["removedNode", "volumePin", "volumeDeletion"].includes(kind),
     });
+    this.#input = input;
   }
 
-  /** Call it at the start. Later it runs by itself. */
-  look(): void {
-    if (this.#isStopped) return;
-    const { removedNode } = this.#input.queue.state;
-    for (const removed of removedNode.values()) {
-      if (!isNeeded(this.#input.queue.state, removed)) this.#forget(removed.id);
-      else if (isPending(removed) && !this.#timers.has(removed.id) && !this.#trying.has(removed.id))
-        this.#tryLater(removed);
+  protected override reconcile(): NextRunMs {
+    const { queue, clock } = this.context;
+    const dueTimesMs: number[] = [];
+    for (const removed of queue.state.removedNode.values()) {
+      const { id } = removed;
+      if (!isNeeded(queue.state, removed)) this.jobs.run(`forget ${id}`, () => this.#forget(id));
+      else if (isPending(removed) && !this.jobs.isRunning(id)) {
+        const dueAtMs = this.#dueAtMs.get(id) ?? clock.bootMs() + waitMsFor(removed, clock.nowMs());
+        this.#dueAtMs.set(id, dueAtMs);
+        if (dueAtMs > clock.bootMs()) dueTimesMs.push(dueAtMs);
+        else this.jobs.run(id, () => this.#startTry(id));
+      }
     }
-    for (const [id, timer] of this.#timers) {
-      if (removedNode.has(id)) continue;
-      timer.cancel();
-      this.#timers.delete(id);
+    for (const id of [...this.#dueAtMs.keys(), ...this.#messages.keys()]) {
+      if (queue.state.removedNode.has(id)) continue;
+      this.#dueAtMs.delete(id);
       this.#messages.delete(id);
     }
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    for (const timer of this.#timers.values()) timer.cancel();
+    return dueTimesMs.length === 0 ? undefined : Math.min(...dueTimesMs) - clock.bootMs();
   }
 
   /** Why a host is not clean yet; empty before the first try. */
@@ -86,85 +81,79 @@ export class RemovedHosts {
     return () => void (this.#joins -= 1);
   }
 
-  #tryLater(removed: RemovedNode): void {
-    const { clock } = this.#input;
-    const ageMs = Math.max(0, clock.nowMs() - removed.removedAtMs);
-    const waitMs = Math.min(LONGEST_WAIT_MS, Math.max(FIRST_WAIT_MS, ageMs * SHARE_OF_AGE));
-    const timer = clock.after(waitMs, () => {
-      this.#timers.delete(removed.id);
-      const trying = this.#try(removed.id).finally(() => {
-        this.#trying.delete(removed.id);
-        this.#removing.delete(removed.id);
-        this.look();
-      });
-      this.#trying.set(removed.id, trying);
+  async #startTry(id: NodeId): Promise<undefined> {
+    const trying = this.#try(id).finally(() => {
+      this.#dueAtMs.delete(id);
+      this.#trying.delete(id);
+      this.#removing.delete(id);
     });
-    this.#timers.set(removed.id, timer);
+    // `pause` waits for the end of the try, whatever its result is
+    this.#trying.set(id, Promise.allSettled([trying]));
+    await trying;
   }
 
   async #try(id: NodeId): Promise<void> {
-    const { queue, clock, log, clean } = this.#input;
+    const { queue, clock, log } = this.context;
+    const { clean } = this.#input;
     const removed = queue.state.removedNode.get(id);
-    if (removed === undefined || !isPending(removed) || this.#isStopped || this.#joins > 0) return;
+    if (removed === undefined || !isPending(removed) || this.isStopped || this.#joins > 0) return;
+    let cleaning: Cleaning | undefined;
     try {
-      const cleaning = await clean(removed, () => this.#mayRemove(id));
-      if (cleaning === undefined) return;
-      if (cleaning.kind === "cleaned") return await this.#note(id, true, cleaning.message);
-      const sinceMs = this.#refusedSinceMs.get(id) ?? clock.bootMs();
-      this.#refusedSinceMs.set(id, sinceMs);
-      this.#messages.set(id, cleaning.message);
-      if (clock.bootMs() - sinceMs < REFUSED_FOR_MS) return;
-      // an earlier cleaning succeeded without an answer, or the owner cleaned the host
-      if (cleaning.kind === "no-access") await this.#note(id, true, "the host no longer belongs to this cluster");
-      else await this.#note(id, false, cleaning.message);
+      cleaning = await clean(removed, () => this.#mayRemove(id));
     } catch (error) {
       this.#refusedSinceMs.delete(id);
       this.#messages.set(id, reasonOf(error));
       log.debug("cannot clean the host of a removed node yet", { node: removed.name, reason: reasonOf(error) });
       if (clock.nowMs() >= (removed.cleanup?.untilMs ?? 0)) await this.#note(id, false, reasonOf(error));
     }
+    if (cleaning === undefined) return;
+    if (cleaning.kind === "cleaned") return await this.#note(id, true, cleaning.message);
+    const sinceMs = this.#refusedSinceMs.get(id) ?? clock.bootMs();
+    this.#refusedSinceMs.set(id, sinceMs);
+    this.#messages.set(id, cleaning.message);
+    if (clock.bootMs() - sinceMs < REFUSED_FOR_MS) return;
+    // an earlier cleaning succeeded without an answer, or the owner cleaned the host
+    if (cleaning.kind === "no-access") await this.#note(id, true, "the host no longer belongs to this cluster");
+    else await this.#note(id, false, cleaning.message);
   }
 
   #mayRemove(id: NodeId): boolean {
-    const removed = this.#input.queue.state.removedNode.get(id);
-    const may = this.#joins === 0 && !this.#isStopped && removed !== undefined && isPending(removed);
+    const removed = this.context.queue.state.removedNode.get(id);
+    const may = this.#joins === 0 && !this.isStopped && removed !== undefined && isPending(removed);
     if (may) this.#removing.add(id);
     return may;
   }
 
   async #note(id: NodeId, isClean: boolean, message: string): Promise<void> {
-    const { queue, log } = this.#input;
-    try {
-      await queue.commit((state) => {
-        const removed = state.removedNode.get(id);
-        if (removed?.cleanup === undefined) return { changes: [], result: undefined };
-        const { cleanup, ...rest } = removed;
-        const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, givenUp: message } };
-        return {
-          changes: [{ op: "put", kind: "removedNode", record }],
-          events: [eventOf(removed, isClean, message)],
-          result: undefined,
-        };
-      });
-      log.info(isClean ? "cleaned the host of a removed node" : "cannot clean the host of a removed node", {
-        id,
-        message,
-      });
-    } catch (error) {
-      log.error("removed host not noted", { reason: reasonOf(error) });
-    }
+    const { queue, log } = this.context;
+    await queue.commit((state) => {
+      const removed = state.removedNode.get(id);
+      if (removed?.cleanup === undefined) return { changes: [], result: undefined };
+      const { cleanup, ...rest } = removed;
+      const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, givenUp: message } };
+      return {
+        changes: [{ op: "put", kind: "removedNode", record }],
+        events: [eventOf(removed, isClean, message)],
+        result: undefined,
+      };
+    });
+    log.info(isClean ? "cleaned the host of a removed node" : "cannot clean the host of a removed node", {
+      id,
+      message,
+    });
   }
 
-  #forget(id: NodeId): void {
-    const { queue, log } = this.#input;
-    queue
-      .commit((state) => {
-        const removed = state.removedNode.get(id);
-        const isOver = removed !== undefined && !isNeeded(state, removed);
-        return { changes: isOver ? [{ op: "delete", kind: "removedNode", id }] : [], result: undefined };
-      })
-      .catch((error: unknown) => log.error("removed node not forgotten", { reason: reasonOf(error) }));
+  async #forget(id: NodeId): Promise<undefined> {
+    await this.context.queue.commit((state) => {
+      const removed = state.removedNode.get(id);
+      const isOver = removed !== undefined && !isNeeded(state, removed);
+      return { changes: isOver ? [{ op: "delete", kind: "removedNode", id }] : [], result: undefined };
+    });
   }
+}
+
+function waitMsFor({ removedAtMs }: RemovedNode, nowMs: number): number {
+  return Math.min(LONGEST_WAIT_MS, Math.max(FIRST_WAIT_MS, (nowMs - removedAtMs) * SHARE_OF_AGE));
 }
 
 function isPending({ cleanup }: RemovedNode): boolean {

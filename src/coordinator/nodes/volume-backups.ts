@@ -24,11 +24,8 @@ import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { SecretValue } from "../../core/model/secret.ts";
 import type { BackupRun } from "../../core/model/volume-backup.ts";
-import type { State, World } from "../../core/model/world.ts";
-import type { Clock, Timer } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { Draft } from "../commit-queue.ts";
-import { Chores } from "./chores.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
 import type { BackupPlace, ResticHosts, Snapshot } from "./restic-hosts.ts";
 
 /** Schedules are looked at so often, however far away their next time is: the clock may be set. */
@@ -37,109 +34,77 @@ const SHORTEST_WAIT_MS = 1_000;
 /** Errors that come again, however often one tries. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["invalid_input", "conflict", "not_found", "not_supported", "in_use"]);
 
-type Build = (state: State) => Draft & { readonly result: void };
-
 export type VolumeBackupsInput = {
-  readonly state: () => State;
-  readonly worldOf: (state: State) => World;
-  readonly commit: (build: Build) => Promise<unknown>;
-  /** Calls back after each commit and each change of presence. */
-  readonly onChange: (listener: () => void) => () => void;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly context: () => CommandContext;
+  readonly commandContext: () => CommandContext;
   readonly hosts: ResticHosts;
   readonly unseal: (sealed: string) => string;
   /** A password that nobody has had before, sealed as a secret of this name. */
   readonly newPassword: (name: string) => SecretValue;
 };
 
-export class VolumeBackups {
+export class VolumeBackups extends Controller {
   readonly #input: VolumeBackupsInput;
-  readonly #ignore: () => void;
-  readonly #chores: Chores;
-  #timer: Timer | undefined;
-  #isStarting = false;
-  #isStopped = false;
 
-  constructor(input: VolumeBackupsInput) {
+  constructor(context: ControllerContext, input: VolumeBackupsInput) {
+    super(context, { name: "volume-backups", wakeOn: "any change", retryMs: SHORTEST_WAIT_MS });
     this.#input = input;
-    this.#chores = new Chores(input.clock, () => this.#work());
-    this.#ignore = input.onChange(() => {
-      if (nextDueMs(input.state(), 0) === 0) this.start();
-      else this.#work();
-    });
   }
 
-  /** Starts what is due, and looks again when the next backup is. */
-  start(): void {
-    if (this.#isStopped) return;
-    const { clock, commit, log, state, worldOf, context } = this.#input;
-    const { nowMs, nextTick, newId } = context();
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, worldOf } = this.context;
+    const { nowMs, nextTick, newId } = this.#input.commandContext();
     const startDue = startDueBackups({ worldOf, nowMs, nextTick, newId });
-    if (!this.#isStarting && startDue(state()).changes.length > 0) {
-      this.#isStarting = true;
-      void commit(startDue)
-        .catch((error: unknown) => log.warn("cannot start backups that are due", { reason: reasonOf(error) }))
-        .finally(() => (this.#isStarting = false));
-    }
-    this.#work();
-    const delayMs = Math.min(LOOK_EVERY_MS, nextDueMs(state(), nowMs) - nowMs);
-    this.#timer?.cancel();
-    this.#timer = clock.after(Math.max(SHORTEST_WAIT_MS, delayMs), () => this.start());
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#ignore();
-    this.#chores.stop();
+    if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
+    this.#startRuns();
+    return Math.max(SHORTEST_WAIT_MS, Math.min(LOOK_EVERY_MS, nextDueMs(queue.state, nowMs) - nowMs));
   }
 
   /** The backups that a volume has now, read through a node. */
   async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
-    const { state, worldOf, hosts } = this.#input;
-    const stage = backupPlace(worldOf(state()), backupOf(state(), volumeId), nodeId, "read");
+    const { queue, worldOf } = this.context;
+    const { hosts } = this.#input;
+    const stage = backupPlace(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
     if (stage.kind !== "go") throw new DavitError("unavailable", `list the backups: ${stage.why}`);
     return await hosts.snapshots(this.#placeOf(stage));
   }
 
   /** One run of a volume at a time: they would wait for each other anyway. */
-  #work(): void {
-    if (this.#isStopped) return;
-    const world = this.#input.worldOf(this.#input.state());
-    for (const record of world.state.volumeBackup.values()) {
+  #startRuns(): void {
+    const { queue, worldOf } = this.context;
+    for (const record of queue.state.volumeBackup.values()) {
       const { id, run } = record;
       if (run === undefined) continue;
-      const stage = stageOfBackup(world, record, run);
-      if (stage.kind !== "wait") this.#chores.start(id, () => this.#carry(id, run, stage));
-      else if (run.message !== stage.why) this.#input.commit(runWaits(id, run.id, stage.why)).catch(() => undefined);
+      const stage = stageOfBackup(worldOf(queue.state), record, run);
+      if (stage.kind !== "wait") this.jobs.run(id, () => this.#runStage(id, run, stage));
+      else if (run.message !== stage.why)
+        this.jobs.run(`${id} waits`, async () => void (await queue.commit(runWaits(id, run.id, stage.why))));
     }
   }
 
-  async #carry(id: VolumeId, run: BackupRun, stage: BackupStage): Promise<boolean> {
-    const { commit, log, clock } = this.#input;
+  async #runStage(id: VolumeId, run: BackupRun, stage: BackupStage): Promise<Retry | undefined> {
+    const { queue, log, clock } = this.context;
     try {
       if (stage.kind !== "go") throw new DavitError("conflict", stage.why);
       await this.#do(run, stage);
-      return true;
+      return undefined;
     } catch (error) {
-      if (this.#isStopped) return true;
-      const message = reasonOf(error);
-      log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason: message });
+      if (this.isStopped) return undefined;
+      const reason = reasonOf(error);
+      log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason });
       const isFinal = error instanceof DavitError && FINAL.has(error.code);
-      await commit(runFailed({ id, runId: run.id, nowMs: clock.nowMs() }, message, isFinal)).catch(() => undefined);
-      return this.#input.state().volumeBackup.get(id)?.run?.id !== run.id;
+      await queue.commit(runFailed({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isFinal));
+      return queue.state.volumeBackup.get(id)?.run?.id === run.id ? { reason } : undefined;
     }
   }
 
   async #do(run: BackupRun, stage: Extract<BackupStage, { kind: "go" }>): Promise<void> {
-    const { commit, hosts, clock, state, worldOf, context, newPassword } = this.#input;
+    const { queue, clock, worldOf } = this.context;
+    const { hosts, commandContext, newPassword } = this.#input;
     const { volume } = stage;
-    const record = backupOf(state(), volume.id);
+    const record = backupOf(queue.state, volume.id);
     if (run.kind === "backup" && volume.backup?.password === undefined) {
       const value = newPassword(PASSWORD_SECRET);
-      await commit((now) => keepPassword(now, value, context()));
+      await queue.commit((now) => keepPassword(now, value, commandContext()));
     }
     const place = this.#placeOf(stage);
     const ending = (): { id: VolumeId; runId: BackupRun["id"]; nowMs: number } => {
@@ -148,28 +113,29 @@ export class VolumeBackups {
     const bytes = record.last?.bytes ?? 0;
     if (run.kind === "verify") {
       const passed = await hosts.verify(place, bytes);
-      await commit(backupVerified({ ...ending(), ...passed }));
+      await queue.commit(backupVerified({ ...ending(), ...passed }));
     } else if (run.kind === "restore") {
       await hosts.restore(place, run.snapshot ?? "latest", bytes);
-      const isInContact = (id: NodeId): boolean => worldOf(state()).presence.get(id) === "ready";
-      await commit(backupArrived(ending(), { isInContact, worldOf }, context()));
+      const isInContact = (id: NodeId): boolean => worldOf(queue.state).presence.get(id) === "ready";
+      await queue.commit(backupArrived(ending(), { isInContact, worldOf }, commandContext()));
     } else {
       const repository = repositoryOf(volume, record) ?? "";
       const isNew = record.used?.repository !== repository;
       const made = await hosts.backUp(place, {
         ...optionsOf(volume),
-        ...(isNew ? { newFormat: await hosts.newFormat([...state().node.values()]) } : {}),
+        ...(isNew ? { newFormat: await hosts.newFormat([...queue.state.node.values()]) } : {}),
       });
       const description = [`${mebibytes(made.addedBytes)} of ${mebibytes(made.bytes)} were new`, made.note];
       const told = description.filter((text) => text !== "").join("; ");
       const used = accessTo(repository, volume);
-      await commit(backupMade({ ...ending(), ...made, used, description: told }));
+      await queue.commit(backupMade({ ...ending(), ...made, used, description: told }));
     }
   }
 
   #placeOf({ node, volume, repository, repositoryNode }: Extract<BackupStage, { kind: "go" }>): BackupPlace {
-    const { state, unseal } = this.#input;
-    return { node, volume, repository, repositoryNode, secrets: backupSecrets(state(), volume, unseal) };
+    const { queue } = this.context;
+    const { unseal } = this.#input;
+    return { node, volume, repository, repositoryNode, secrets: backupSecrets(queue.state, volume, unseal) };
   }
 }
 

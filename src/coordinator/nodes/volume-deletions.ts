@@ -5,62 +5,43 @@ import { copyDeleted, copyKept, hindranceOf } from "../../core/commands/volume-d
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { DoomedCopy } from "../../core/model/left-on-hosts.ts";
-import type { State, World } from "../../core/model/world.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { Draft } from "../commit-queue.ts";
-import { Chores } from "./chores.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
 
 export type VolumeDeletionsInput = {
-  readonly world: () => World;
-  readonly commit: (build: (state: State) => Draft & { readonly result: void }) => Promise<unknown>;
-  /** Calls back after each commit and each change of presence. */
-  readonly onChange: (listener: () => void) => () => void;
-  readonly clock: Clock;
-  readonly log: Log;
   /** False when the node had nothing to delete. Rejects with the reason when the data stays. */
   readonly deleteOn: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
 };
 
-export class VolumeDeletions {
+export class VolumeDeletions extends Controller {
   readonly #input: VolumeDeletionsInput;
-  readonly #ignore: () => void;
-  readonly #chores: Chores;
-  #isStopped = false;
 
-  constructor(input: VolumeDeletionsInput) {
+  constructor(context: ControllerContext, input: VolumeDeletionsInput) {
+    super(context, { name: "volume-deletions", wakeOn: "any change" });
     this.#input = input;
-    this.#chores = new Chores(input.clock, () => this.look());
-    this.#ignore = input.onChange(() => this.look());
   }
 
-  /** Call it at the start; later it looks by itself. */
-  look(): void {
-    if (this.#isStopped) return;
-    const world = this.#input.world();
-    for (const { id: volume, copies } of world.state.volumeDeletion.values()) {
+  protected override reconcile(): NextRunMs {
+    const { queue, worldOf } = this.context;
+    for (const { id: volume, copies } of queue.state.volumeDeletion.values()) {
       for (const copy of copies)
-        if (hindranceOf(world, volume, copy) === undefined)
-          this.#chores.start(`${copy.nodeId}/${volume}`, () => this.#delete(volume, copy));
+        if (hindranceOf(worldOf(queue.state), volume, copy) === undefined)
+          this.jobs.run(`${copy.nodeId}/${volume}`, () => this.#delete(volume, copy));
     }
+    return undefined;
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    this.#ignore();
-    this.#chores.stop();
-  }
-
-  async #delete(volume: string, { nodeId, wasUsed }: DoomedCopy): Promise<boolean> {
-    const { commit, log, deleteOn } = this.#input;
+  async #delete(volume: string, { nodeId, wasUsed }: DoomedCopy): Promise<Retry | undefined> {
+    const { queue, log } = this.context;
     try {
-      const isDeleted = await deleteOn(nodeId, volume, wasUsed === true);
-      await commit(copyDeleted(volume, nodeId, isDeleted));
-      return true;
+      const isDeleted = await this.#input.deleteOn(nodeId, volume, wasUsed === true);
+      await queue.commit(copyDeleted(volume, nodeId, isDeleted));
+      return undefined;
     } catch (error) {
-      log.warn("data of a removed volume stays for now", { volume, nodeId, reason: reasonOf(error) });
-      await commit(copyKept(volume, nodeId, reasonOf(error))).catch(() => undefined);
-      return false;
+      const reason = reasonOf(error);
+      log.warn("data of a removed volume stays for now", { volume, nodeId, reason });
+      await queue.commit(copyKept(volume, nodeId, reason));
+      return { reason };
     }
   }
 }

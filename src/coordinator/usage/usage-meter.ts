@@ -6,8 +6,7 @@ import type { Usage } from "../../api/usage-backend.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { emptyHistory, historyView, MINUTE_MS, record } from "../../core/usage/history.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { Loop } from "../../ports/loop.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
 
@@ -18,55 +17,48 @@ const REUSE_MS = 1_500;
 /** A crash loses at most this much of the history. Each save writes the whole file. */
 const SAVE_EVERY_MINUTES = 5;
 
-export type UsageMeterInput = SamplerInput & { readonly file: HistoryFile; readonly log: Log };
+export type UsageMeterInput = Pick<SamplerInput, "ask"> & { readonly file: HistoryFile };
 
-export class UsageMeter implements Usage {
+export class UsageMeter extends Controller implements Usage {
   readonly present: Usage["present"];
   readonly readings: Usage["readings"];
-  readonly #input: UsageMeterInput;
+  readonly #file: HistoryFile;
   readonly #sampleMinute: Usage["present"];
-  readonly #loop: Loop;
   #history = emptyHistory();
   #isSaved = true;
   /** Reading and writing the file, one after the other. Never rejects. */
   #fileWork: Promise<void>;
 
-  constructor(input: UsageMeterInput) {
-    const { clock, log, world, file } = input;
-    this.#input = input;
+  constructor(context: ControllerContext, { ask, file }: UsageMeterInput) {
+    super(context, { name: "usage", firstRunAfterMs: untilNextMinuteMs(context.clock), retryMs: MINUTE_MS });
+    const { queue, clock, log, worldOf } = this.context;
+    const input: SamplerInput = { clock, ask, world: () => worldOf(queue.state) };
+    this.#file = file;
     this.present = reused(clock, createSampler(input, PRESENT_SPAN_MS));
     this.readings = reused(clock, () =>
-      Promise.all(
-        [...world().state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) })),
-      ),
+      Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
     );
     this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
-    this.#loop = new Loop({
-      clock,
-      run: () => this.recordMinute().then(() => this.#untilNextMinuteMs()),
-      onError: (error) => log.error("cannot record the usage", { reason: reasonOf(error) }),
-      retryMs: MINUTE_MS,
-    });
     this.#fileWork = file.read().then(
       (history) => void (this.#history = history),
       (error: unknown) => log.warn("cannot read the history of usage; it starts empty", { reason: reasonOf(error) }),
     );
   }
 
-  start(): void {
-    this.#loop.wakeIn(this.#untilNextMinuteMs());
+  protected override async reconcile(): Promise<NextRunMs> {
+    await this.recordMinute();
+    return untilNextMinuteMs(this.context.clock);
   }
 
-  /** Saves the history. Never rejects. */
-  stop(): Promise<void> {
-    this.#loop.stop();
+  /** Saves the history. */
+  override flush(): Promise<void> {
     return this.#save();
   }
 
   async history(key: string, seconds: number): ReturnType<Usage["history"]> {
     await this.#fileWork;
     // the minute that is being measured is no gap
-    const minute = this.#lastMinute() - (this.#loop.isRunning ? 1 : 0);
+    const minute = this.#lastMinute() - (this.isReconciling ? 1 : 0);
     const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
     return { start: iso(startMs), ...view };
   }
@@ -75,28 +67,23 @@ export class UsageMeter implements Usage {
   async recordMinute(): Promise<void> {
     const minute = this.#lastMinute();
     const [usage] = await Promise.all([this.#sampleMinute(), this.#fileWork]);
-    if (this.#loop.isStopped) return;
-    const { node, service } = this.#input.world().state;
+    if (this.isStopped) return;
+    const { node, service } = this.context.queue.state;
     record(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
     this.#isSaved = false;
     if (minute % SAVE_EVERY_MINUTES === 0) void this.#save();
   }
 
   #lastMinute(): number {
-    return Math.floor(this.#input.clock.nowMs() / MINUTE_MS) - 1;
-  }
-
-  /** A little longer, because timers and the wall clock differ by milliseconds. */
-  #untilNextMinuteMs(): number {
-    return MINUTE_MS - (this.#input.clock.nowMs() % MINUTE_MS) + 50;
+    return Math.floor(this.context.clock.nowMs() / MINUTE_MS) - 1;
   }
 
   #save(): Promise<void> {
-    const { file, log } = this.#input;
+    const { log } = this.context;
     this.#fileWork = this.#fileWork.then(async () => {
       if (this.#isSaved) return;
       try {
-        await file.write(this.#history);
+        await this.#file.write(this.#history);
         this.#isSaved = true;
       } catch (error) {
         log.warn("cannot save the history of usage; a restart would leave a gap", { reason: reasonOf(error) });
@@ -104,6 +91,11 @@ export class UsageMeter implements Usage {
     });
     return this.#fileWork;
   }
+}
+
+/** Adds a margin, because timers and the wall clock differ by milliseconds. */
+function untilNextMinuteMs(clock: Clock): number {
+  return MINUTE_MS - (clock.nowMs() % MINUTE_MS) + 50;
 }
 
 /** Callers share a measurement while it runs, and for a moment after it. */

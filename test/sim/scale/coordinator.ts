@@ -10,6 +10,7 @@ import type { Backend } from "../../../src/api/backend.ts";
 import { serveApi } from "../../../src/api/serve.ts";
 import { assembleCoordinator, beginState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
 import { asId, ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
@@ -62,7 +63,7 @@ async function begin(agentsSocket: string) {
     process.exit(1);
   };
   const begun = await beginState({ store, loaded, clock, random, founding: async () => founding(), fatal });
-  const { coordinator, start, stop } = assembleCoordinator({
+  const { coordinator, controllers } = assembleCoordinator({
     ...begun,
     clock,
     random,
@@ -77,7 +78,14 @@ async function begin(agentsSocket: string) {
     forget: () => {},
     fatal,
   });
-  return { store, queue: begun.queue, coordinator, start, stop };
+  const runner = new ControllerRunner(controllers, createLog("coordinator"));
+  return {
+    store,
+    queue: begun.queue,
+    coordinator,
+    start: () => runner.start(),
+    stop: (reason: string) => runner.stop(reason),
+  };
 }
 
 /** A real frame stream; the first line says whom it is for. */

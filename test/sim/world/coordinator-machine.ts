@@ -3,6 +3,7 @@
 
 import { assembleCoordinator, beginState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
 import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -40,6 +41,7 @@ export type Coordinating = {
   readonly nonce: string;
   readonly queue: CommitQueue;
   readonly coordinator: Coordinator;
+  readonly runner: ControllerRunner;
   readonly clock: Clock;
   readonly startedMs: number;
 };
@@ -130,7 +132,7 @@ export class CoordinatorMachine implements Station {
     const { queue, chain, epoch } = begun;
     const log = journal.logOf(this.address);
     let keys = 0;
-    const { coordinator, start } = assembleCoordinator({
+    const { coordinator, controllers } = assembleCoordinator({
       ...begun,
       clock,
       random: chance.fork("plan").port,
@@ -145,10 +147,21 @@ export class CoordinatorMachine implements Station {
       forget: () => {},
       fatal,
     });
-    this.#running = { machine: this, life, chain, ...epoch, queue, coordinator, clock, startedMs: scheduler.nowMs };
+    const runner = new ControllerRunner(controllers, log);
+    this.#running = {
+      machine: this,
+      life,
+      chain,
+      ...epoch,
+      queue,
+      coordinator,
+      runner,
+      clock,
+      startedMs: scheduler.nowMs,
+    };
     for (const witness of this.#universe.witnesses) witness.coordinatorStarted(this.#running);
     this.#write(`begins epoch ${epoch.epoch}`);
-    start();
+    runner.start();
   }
 
   /** It found that it must not go on. */
@@ -190,7 +203,7 @@ export class CoordinatorMachine implements Station {
   stop(): void {
     const { running } = this;
     if (running === undefined) return;
-    running.coordinator.stop("the coordinator stops; containers keep running");
+    running.runner.stop("the coordinator stops; containers keep running");
     this.#universe.scheduler.after(20, running.life, () => this.kill());
   }
 

@@ -1,0 +1,40 @@
+// Holds the list of all controllers. It starts them in order, and stops them in reverse order.
+
+import type { ControllerStatus } from "../../contract/controllers.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { Log } from "../../ports/log.ts";
+import type { Controller } from "./controller.ts";
+
+export class ControllerRunner {
+  readonly #controllers: readonly Controller[];
+  readonly #log: Log;
+
+  constructor(controllers: readonly Controller[], log: Log) {
+    this.#controllers = controllers;
+    this.#log = log;
+  }
+
+  start(): void {
+    for (const controller of this.#controllers) controller.start();
+  }
+
+  /** Lets each controller save what is only in memory. Call it before an orderly `stop`. Never rejects. */
+  async flush(): Promise<void> {
+    for (const controller of this.#controllers.toReversed()) {
+      try {
+        await controller.flush();
+      } catch (error) {
+        this.#log.warn("cannot save before the shutdown", { part: controller.name, reason: reasonOf(error) });
+      }
+    }
+  }
+
+  /** Nodes are sent `reason`, so that they do not treat the coordinator as lost. */
+  stop(reason: string): void {
+    for (const controller of this.#controllers.toReversed()) controller.stop(reason);
+  }
+
+  statuses(): readonly ControllerStatus[] {
+    return this.#controllers.map((controller) => controller.status());
+  }
+}

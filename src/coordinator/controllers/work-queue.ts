@@ -1,0 +1,120 @@
+// Runs a controller's jobs in the background, one at a time for each key. A job that fails is not started again until its backoff has passed.
+// The queue stores no jobs: the controller finds them in the state again when `onReady` wakes it.
+
+import { reasonOf } from "../../core/model/errors.ts";
+import type { Clock, Timer } from "../../ports/clock.ts";
+
+const FIRST_BACKOFF_MS = 1_000;
+/** A failure can last for days, so the delay is capped. */
+const MAX_BACKOFF_MS = 60_000;
+/** The failures of a key that was not tried for this long are forgotten: its job is probably no longer needed. */
+const FORGET_AFTER_MS = 600_000;
+
+/** Asks for a retry after a failure that the job has already saved or logged. */
+export type Retry = { readonly reason: string };
+/** Resolves with undefined when it has succeeded. */
+export type Job = () => Promise<Retry | undefined>;
+
+export type JobFailure = {
+  readonly atMs: number;
+  readonly reason: string;
+  /** Consecutive failures of this step. */
+  readonly count: number;
+  /** False if the job threw the error instead of reporting it. */
+  readonly isReported: boolean;
+};
+
+export type WorkQueueInput = {
+  readonly clock: Pick<Clock, "after" | "nowMs">;
+  /** Called when a job has ended, and when a backoff has passed. */
+  readonly onReady: () => void;
+  /** Called when a job throws, unless its previous try threw the same error. */
+  readonly onError: (key: string, reason: string) => void;
+};
+
+type Entry = {
+  state: "idle" | "running" | "backoff";
+  timer?: Timer;
+  /** By step, so that the success of an early step does not reset the backoff of a later one. */
+  readonly failures: Map<string, JobFailure>;
+};
+
+export class WorkQueue {
+  readonly #input: WorkQueueInput;
+  readonly #entries = new Map<string, Entry>();
+  #isStopped = false;
+
+  constructor(input: WorkQueueInput) {
+    this.#input = input;
+  }
+
+  /** Starts the job, unless a job with this key is running or in its backoff. Jobs of one key that follow each other name their `step`. */
+  run(key: string, job: Job, step = ""): void {
+    const entry: Entry = this.#entries.get(key) ?? { state: "idle", failures: new Map() };
+    if (this.#isStopped || entry.state !== "idle") return;
+    entry.timer?.cancel();
+    entry.state = "running";
+    this.#entries.set(key, entry);
+    void this.#execute(key, entry, job, step);
+  }
+
+  isRunning(key: string): boolean {
+    return this.#entries.get(key)?.state === "running";
+  }
+
+  get isBusy(): boolean {
+    return [...this.#entries.values()].some(({ state }) => state === "running");
+  }
+
+  /** The failures of jobs that wait for their retry, or are being retried. */
+  get failures(): readonly JobFailure[] {
+    return [...this.#entries.values()].flatMap(({ state, failures }) =>
+      state === "idle" ? [] : [...failures.values()],
+    );
+  }
+
+  /** Running jobs go on until they end. No new job starts. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const { timer } of this.#entries.values()) timer?.cancel();
+  }
+
+  async #execute(key: string, entry: Entry, job: Job, step: string): Promise<void> {
+    const { clock, onReady, onError } = this.#input;
+    const failure = await attempt(job);
+    entry.state = "idle";
+    if (this.#isStopped) return;
+    if (failure === undefined) {
+      entry.failures.delete(step);
+      this.#release(key, entry);
+    } else {
+      const previous = entry.failures.get(step);
+      const count = (previous?.count ?? 0) + 1;
+      if (!failure.isReported && failure.reason !== previous?.reason) onError(key, failure.reason);
+      entry.failures.set(step, { ...failure, count, atMs: clock.nowMs() });
+      entry.state = "backoff";
+      entry.timer = clock.after(Math.min(MAX_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** (count - 1)), () => {
+        this.#release(key, entry);
+        onReady();
+      });
+    }
+    // on a timer, so that a job which ends without changing anything cannot block the event loop
+    clock.after(1, onReady);
+  }
+
+  /** Allows the next job of this key. */
+  #release(key: string, entry: Entry): void {
+    entry.state = "idle";
+    if (entry.failures.size === 0) this.#entries.delete(key);
+    else entry.timer = this.#input.clock.after(FORGET_AFTER_MS, () => this.#entries.delete(key));
+  }
+}
+
+async function attempt(job: Job): Promise<Pick<JobFailure, "reason" | "isReported"> | undefined> {
+  try {
+    const retry = await job();
+    return retry === undefined ? undefined : { reason: retry.reason, isReported: true };
+  } catch (error) {
+    return { reason: reasonOf(error), isReported: false };
+  }
+}

@@ -1,0 +1,104 @@
+// Sends stored images to the nodes whose tasks wait for them, and tells the nodes which images to keep.
+// All work follows from the state, so a restart or a lost connection only repeats a step.
+
+import { keptReferences } from "../../core/commands/images.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { isClusterImage } from "../../core/model/image.ts";
+import type { Node } from "../../core/model/records.ts";
+import { versionKey, type World } from "../../core/model/world.ts";
+import { STORED_IMAGES } from "../../core/protocol/image-calls.ts";
+import type { BlobStore } from "../../images/blob-store.ts";
+import { hasAll } from "../../images/config.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { ImageHosts } from "./image-hosts.ts";
+
+/** A node that has reconnected is found at most this late. */
+const IDLE_CHECK_MS = 60_000;
+/** While a task is being prepared, its image is offered so often: the agent may have started again. */
+const OFFER_EVERY_MS = 2_000;
+
+export type ImageDeliveryInput = {
+  readonly blobs: BlobStore;
+  readonly hosts: ImageHosts;
+};
+
+export class ImageDelivery extends Controller {
+  readonly #input: ImageDeliveryInput;
+  /** By node, the list of kept images that the node has applied. */
+  readonly #cleaned = new Map<string, string>();
+  /** While the cluster uses no stored image, only changes of images wake the controller. */
+  #isInUse = true;
+
+  constructor(context: ControllerContext, input: ImageDeliveryInput) {
+    super(context, {
+      name: "image-delivery",
+      wakeOn: ({ kind }) => kind === "image" || this.#isInUse,
+      retryMs: OFFER_EVERY_MS,
+    });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const world = this.context.worldOf(this.context.queue.state);
+    const references = [...keptReferences(world.state)].sort();
+    const list = references.join(" ");
+    const awaited = awaitedImages(world);
+    this.#isInUse = references.length > 0;
+    for (const node of world.state.node.values()) {
+      const protocol = world.state.nodeStatus.get(node.id)?.protocol ?? 1;
+      if (world.presence.get(node.id) !== "ready" || protocol < STORED_IMAGES) continue;
+      for (const reference of awaited.get(node.id) ?? [])
+        this.jobs.run(`${node.id} ${reference}`, () => this.#deliver(node, reference));
+      if (this.#cleaned.get(node.id) !== list) this.jobs.run(node.id, () => this.#clean(node, references, list));
+    }
+    return awaited.size > 0 ? OFFER_EVERY_MS : IDLE_CHECK_MS;
+  }
+
+  async #deliver(node: Node, reference: string): Promise<Retry | undefined> {
+    const { queue, clock, log } = this.context;
+    const { blobs, hosts } = this.#input;
+    try {
+      const image = [...queue.state.image.values()].find((stored) => stored.reference === reference);
+      if (image === undefined || !(await hasAll(blobs, image))) {
+        await hosts.offer(node, { reference });
+      } else {
+        const { hasImage, knownLayers } = await hosts.offer(node, {
+          reference,
+          layers: image.layers.map(({ digest }) => digest),
+        });
+        if (!hasImage) {
+          const sentBytes = await hosts.load(node, image, knownLayers);
+          log.info("image sent", { node: node.name, image: reference, knownLayers, sentBytes });
+        }
+      }
+      await clock.sleep(OFFER_EVERY_MS);
+      return undefined;
+    } catch (error) {
+      log.warn("cannot send an image", { node: node.name, image: reference, reason: reasonOf(error) });
+      return { reason: reasonOf(error) };
+    }
+  }
+
+  async #clean(node: Node, references: readonly string[], list: string): Promise<Retry | undefined> {
+    try {
+      const { isDone } = await this.#input.hosts.keep(node, { references });
+      if (isDone) this.#cleaned.set(node.id, list);
+      return isDone ? undefined : { reason: `${node.name} cannot remove an unused image yet` };
+    } catch (error) {
+      this.context.log.debug("unused images stay for now", { node: node.name, reason: reasonOf(error) });
+      return { reason: reasonOf(error) };
+    }
+  }
+}
+
+/** By node, the stored images of the tasks that it prepares. */
+function awaitedImages({ state }: World): ReadonlyMap<string, ReadonlySet<string>> {
+  const awaited = new Map<string, Set<string>>();
+  for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
+    if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
+    const image = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template.container.image ?? "";
+    if (isClusterImage(image)) awaited.set(nodeId, (awaited.get(nodeId) ?? new Set<string>()).add(image));
+  }
+  return awaited;
+}
