@@ -120,8 +120,8 @@ export interface Backend {
   volumeSizes(id: NodeId, names: readonly string[]): Promise<ReadonlyMap<string, number>>;
   /** The data of a volume on a node, as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
-  /** Unpacks an archive on a node, beside the volume. Leaves nothing when it fails. */
-  receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<void>;
+  /** Unpacks an archive on a node, beside the volume. Leaves nothing when it fails. Returns the number of files that the volume has now. */
+  receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<number>;
   /** Deletes what was received and is not wanted. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
   /** The backups of a volume, oldest first, as a node reads them from their repository. */

@@ -2,7 +2,7 @@
 // small.
 
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { checkIndex, type IfMatch } from "../core/commands/draft.ts";
+import { checkIndex, Draft, type IfMatch } from "../core/commands/draft.ts";
 import { resolveRef } from "../core/commands/resolve.ts";
 import {
   dataPlace,
@@ -12,9 +12,10 @@ import {
   moveVolume,
 } from "../core/commands/volume-transfers.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { NodeId } from "../core/model/ids.ts";
 import type { Volume } from "../core/model/records.ts";
 import type { State, World } from "../core/model/world.ts";
-import { wholeArchive } from "../core/protocol/whole-archive.ts";
+import { type ArchiveContents, wholeArchive } from "../core/protocol/whole-archive.ts";
 import type * as contract from "../contract/volumes.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, note, requireStack } from "./bind.ts";
@@ -35,12 +36,13 @@ export function volumeDataHandlers(parts: Parts): DataHandlers {
     "GET /v1/volumes/{ref}/data": ({ params, query, actor, c }) =>
       exportVolume(parts, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
     "PUT /v1/volumes/{ref}/data": async ({ params, query, actor, ifMatch, c }) => {
-      const volume = await receiveVolume(
+      const { allowEmpty = false, ...place } = query;
+      const { volume, imported } = await receiveVolume(
         parts,
-        { actor, ifMatch, archive: c.req.raw.body },
-        { ref: params.ref, ...query },
+        { actor, ifMatch, allowEmpty, archive: c.req.raw.body },
+        { ref: params.ref, ...place },
       );
-      return volumeView(backend.world().state, volume);
+      return { ...volumeView(backend.world().state, volume), imported };
     },
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), params.ref);
@@ -67,12 +69,26 @@ async function exportVolume(parts: Parts, actor: Actor, place: Place, isHead: bo
   if (isHead) return new Response(null, { headers });
   await note(parts, actor, "volume.export", volume.name, `from ${node.name}`);
   const giveBack = nodeStreams.take(actor, node);
-  const data = backend.readVolume(node.id, volume);
+  const data = readVolume(backend, node.id, volume);
   try {
     const first = await data.next();
     return new Response(streamOf(first, data, giveBack), { headers });
   } catch (error) {
     giveBack();
+    throw error;
+  }
+}
+
+/** An answer that has begun cannot carry an error, so an event gives the reason. */
+async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
+  try {
+    yield* backend.readVolume(nodeId, volume);
+  } catch (error) {
+    const { id, name } = volume;
+    const message = `cannot export ${name}: ${reasonOf(error)}`;
+    const draft = new Draft();
+    draft.event({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
+    await backend.mutate(() => draft.finish(undefined)).catch(() => undefined);
     throw error;
   }
 }
@@ -106,11 +122,19 @@ function streamOf(
 type Upload = {
   readonly actor: Actor;
   readonly ifMatch: IfMatch | undefined;
+  readonly allowEmpty: boolean;
   readonly archive: ReadableStream<Uint8Array> | null;
 };
 
+type Imported = ArchiveContents & { readonly replacedFiles: number };
+
 /** Back when all of the data is on the node. It is put in place after that. */
-async function receiveVolume(parts: Parts, { actor, ifMatch, archive }: Upload, place: Place): Promise<Volume> {
+async function receiveVolume(
+  parts: Parts,
+  upload: Upload,
+  place: Place,
+): Promise<{ readonly volume: Volume; readonly imported: Imported }> {
+  const { actor, ifMatch } = upload;
   const { backend, nodeStreams, streams } = parts;
   const named = resolveRef("volume", backend.world().state.volume.values(), place.ref);
   requireStack(parts, actor, "volume.import", named.stack);
@@ -118,12 +142,7 @@ async function receiveVolume(parts: Parts, { actor, ifMatch, archive }: Upload, 
   const input: ImportInput = { ...place, ref: named.id, worldOf: worldOf(backend) };
   const { volume, node } = importPlace(backend.world().state, input);
   const giveBack = nodeStreams.take(actor, node);
-  try {
-    const what = `cannot import ${volume.name}`;
-    await backend.receiveVolume(node.id, volume, wholeArchive(what, piecesOf(what, archive)));
-  } finally {
-    giveBack();
-  }
+  const imported = await unpack(backend, node.id, volume, upload).finally(giveBack);
   try {
     // an upload may take long, and its token may have ended since
     const refusal = streams.refusalOf(actor);
@@ -134,11 +153,31 @@ async function receiveVolume(parts: Parts, { actor, ifMatch, archive }: Upload, 
       (state) => state.volume.get(volume.id),
       importVolume(input),
     );
-    return (await mutate(parts, actor, "volume.import", command)).result;
+    return { volume: (await mutate(parts, actor, "volume.import", command)).result, imported };
   } catch (error) {
     await backend.discardVolume(node.id, volume);
     throw error;
   }
+}
+
+async function unpack(
+  backend: Backend,
+  nodeId: NodeId,
+  volume: Volume,
+  { archive, allowEmpty }: Upload,
+): Promise<Imported> {
+  const what = `cannot import ${volume.name}`;
+  let contents: ArchiveContents = { files: 0 };
+  const checked = wholeArchive(what, piecesOf(what, archive), (found) => {
+    contents = found;
+    if (found.files > 0 || allowEmpty) return;
+    throw new DavitError("invalid_input", `${what}: the archive has no files, so nothing was changed`, {
+      wayOut:
+        "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
+    });
+  });
+  const replacedFiles = await backend.receiveVolume(nodeId, volume, checked);
+  return { ...contents, replacedFiles };
 }
 
 async function* piecesOf(what: string, archive: ReadableStream<Uint8Array> | null): AsyncGenerator<Uint8Array> {

@@ -32,14 +32,29 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
         wayOut: `write to a file: davit volume export ${ref} > data.tar`,
       });
     const client = await this.client();
+    const startedMs = this.nowMs();
     try {
       for await (const piece of client.exportVolume(ref, flags)) await pipeOut(piece);
     } catch (error) {
       // whoever reads has seen enough
-      if (!(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
+      if (error instanceof Error && "code" in error && error.code === "EPIPE") return;
+      throw (await exportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
   },
 });
+
+/** An answer that has begun can only be cut off. The coordinator gives the reason in an event. */
+async function exportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
+  const client = await context.client();
+  const { id } = await client("GET /v1/volumes/{ref}", { ref });
+  let message: string | undefined;
+  for await (const event of client.events({ past: true, type: "volume.export_failed" }))
+    if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
+  if (message === undefined) return undefined;
+  return new DavitError("unavailable", message, {
+    wayOut: "do not use the archive: it is incomplete. Remove the cause, then export again",
+  });
+}
 
 type WaitingFlags = { readonly detach: boolean; readonly timeout: number };
 const WAITING_FLAGS = {
@@ -48,17 +63,29 @@ const WAITING_FLAGS = {
 } as const;
 
 /** davit volume import VOLUME < FILE */
-export const volumeImport = buildCommand<NodeFlags & WaitingFlags, [string], CliContext>({
+export const volumeImport = buildCommand<
+  NodeFlags & WaitingFlags & { readonly allowEmpty: boolean },
+  [string],
+  CliContext
+>({
   docs: {
     brief: "replace the data of a volume with a tar archive from standard input",
     fullDescription:
-      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. If the transfer is interrupted, nothing changes.",
+      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data is deleted. If the transfer is interrupted, or the archive has no files, nothing changes.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
-    flags: { node: TO_NODE, ...WAITING_FLAGS },
+    flags: {
+      node: TO_NODE,
+      allowEmpty: {
+        kind: "boolean",
+        default: false,
+        brief: "accept an archive without files, which empties the volume",
+      },
+      ...WAITING_FLAGS,
+    },
   },
-  async func({ node, ...waiting }, ref) {
+  async func({ node, allowEmpty, ...waiting }, ref) {
     const { pipeIn } = this;
     if (pipeIn === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
@@ -66,10 +93,24 @@ export const volumeImport = buildCommand<NodeFlags & WaitingFlags, [string], Cli
       });
     const client = await this.client();
     const { decompressed } = await import("../images/streams.ts");
-    const volume = await client.importVolume(ref, node === undefined ? {} : { node }, decompressed(pipeIn()));
+    const query = { allowEmpty, ...(node === undefined ? {} : { node }) };
+    const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
+    describeImport(this, volume);
     await untilArrived(this, volume, waiting);
   },
 });
+
+function describeImport(context: CliContext, { name, imported }: VolumeView): void {
+  if (imported === undefined) return;
+  const { files, replacedFiles, leadingFolder } = imported;
+  const counted = (count: number): string => `${count} ${count === 1 ? "file" : "files"}`;
+  note(context, `${name}: replacing ${counted(replacedFiles)} with ${counted(files)} from the archive`);
+  if (leadingFolder === undefined) return;
+  note(
+    context,
+    `warning: all files of the archive are in the folder ${leadingFolder}, so they will be in ${leadingFolder}/ inside the volume\n  to put them at the top of the volume, import the output of: tar -c -C FOLDER .`,
+  );
+}
 
 /** davit volume move VOLUME [NODE] */
 export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliContext>({
@@ -152,7 +193,8 @@ function describe({ name, services = [], transfer }: VolumeView): string {
 export async function sayOutcome(context: CliContext, id: string): Promise<void> {
   const client = await context.client();
   let last: { readonly type: string; readonly message: string } | undefined;
-  for await (const event of client.events({ past: true, type: "volume." })) if (event.subject.id === id) last = event;
+  for await (const event of client.events({ past: true, type: "volume." }))
+    if (event.subject.id === id && event.type !== "volume.export_failed") last = event;
   if (last?.type === "volume.transfer_ended")
     throw new DavitError("conflict", last.message, { wayOut: "its services continue with the previous data" });
   say(context, last?.message ?? "done");

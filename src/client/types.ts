@@ -50,7 +50,11 @@ export interface DavitClient extends Ask {
   /** The data of a volume as a tar archive; throws when it is cut off. */
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
   /** Resolves when all of the archive has arrived; the volume's `transfer` is there until it is in place. */
-  importVolume(ref: string, query: { readonly node?: string }, archive: AsyncIterable<Uint8Array>): Promise<VolumeView>;
+  importVolume(
+    ref: string,
+    query: { readonly node?: string; readonly allowEmpty?: boolean },
+    archive: AsyncIterable<Uint8Array>,
+  ): Promise<VolumeView>;
   /** Sends a layer or configuration from `offset` on. `sizeBytes` and `offset` count uncompressed bytes. */
   uploadBlob(
     blob: { readonly digest: string; readonly sizeBytes: number; readonly offset: number },

@@ -48,6 +48,17 @@ const volumeSchema = z
         message: optional(text),
       }),
     ),
+    /** Only in the answer to an import. */
+    imported: optional(
+      z.object({
+        /** Files in the archive, without folders. */
+        files: z.int(),
+        /** Files that the volume had. */
+        replacedFiles: z.int(),
+        /** The folder that holds all files of the archive. It becomes a folder in the volume. Absent: there is none. */
+        leadingFolder: optional(text),
+      }),
+    ),
     /** Its backups. Absent: none were asked for. */
     backup: optional(volumeBackupSchema),
     /** Names of the services that mount it. */
@@ -166,7 +177,7 @@ export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
     "Replaces the data of a volume by a tar archive. Its services stop once all of it has arrived, and start when it is in place",
   access: "deploy",
   ifMatch: true,
-  query: onNode,
+  query: onNode.extend({ allowEmpty: flag("accept an archive without files, which empties the volume") }),
   takes: "tar",
   answer: volumeSchema,
 });

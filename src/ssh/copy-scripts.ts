@@ -87,9 +87,9 @@ export function goneArgv(work: string): readonly string[] {
   return volumeScript('cat "$1/gone"', work);
 }
 
-/** Writes when the last comparison began. What changes later is not in the copy. */
+/** Call it when a pass has arrived. Writes when the last comparison began. What changes later is not in the copy. */
 export function sinceArgv(work: string, nodeId: string): readonly string[] {
-  return volumeScript(`printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
+  return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
 }
 
 /** Keeps that beside the growing copy. */

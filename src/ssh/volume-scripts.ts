@@ -13,7 +13,7 @@ const COMMON = `set -euo pipefail
 export LC_ALL=C
 place() { docker volume inspect --format '{{.Mountpoint}}' "$1"; }
 open() { place "$1" 2>/dev/null | grep . || { docker volume create --label "davit.cluster=$2" "$1" >/dev/null && place "$1"; }; }
-extras="--numeric-owner --acls --xattrs --xattrs-include=user.* --xattrs-include=security.capability --xattrs-include=security.NTACL"
+extras="--numeric-owner --acls --xattrs --xattrs-include=user.* --xattrs-include=trusted.* --xattrs-include=security.capability --xattrs-include=security.NTACL"
 set -f`;
 
 /** What runs a script of bash, in which `place` and `open` are there, with words as $1, $2 … */
@@ -22,24 +22,69 @@ export function volumeScript(text: string, ...words: readonly string[]): readonl
   return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-volume", ...words];
 }
 
+/** Ends of messages that are no fault: the file system has no extended attributes. */
+const UNSUPPORTED = "xattr(at)?: Operation not supported";
+/** Ends of messages of tar, find and b2sum about a file that vanished or changed while it was read. */
+const CHANGED = [
+  "No such file or directory",
+  "Not a directory",
+  "Is a directory",
+  "Too many levels of symbolic links",
+  "Cannot readlink: Invalid argument",
+  "xattr(at)?: No data available",
+  "File removed before we read it",
+  "file changed as we read it",
+  "File shrank by [0-9]+ bytes?; padding with zeros",
+].join("|");
+
+/**
+ * `checked LOG COMMAND…` runs a command that reads the files of a volume, and ends the script if it reports a fault. Exit codes do not tell a read
+ * error from a vanished file, so the messages decide. With `last=yes` a vanished or changed file is a fault, too. Faults are written to LOG at once.
+ */
+export const CHECKED = `checked() {
+  local log=$1 allowed='${UNSUPPORTED}' faults code=0
+  shift
+  [ "$last" = yes ] || allowed="$allowed|${CHANGED}"
+  { faults=$("$@" 2>&1 >&6 | sed -E -e "/($allowed)\\$/d" -e "w $log") || code=$?; } 6>&1
+  if [ -n "$faults" ]; then printf '%s\\n' "$faults" | sed -n 's/: Warning: /: /; 1,3p' >&2; exit 1; fi
+  # higher codes mean that it was killed
+  [ $code -lt 124 ] || exit $code
+}
+`;
+
+/** `pack`: tar -c. It writes names into ACLs in spite of --numeric-owner, and other hosts have other numbers for them. So it sees no names. */
+const PACK = `${CHECKED}pack() {
+  set -- tar -c $extras --ignore-failed-read --warning=no-file-ignored "$@"
+  unshare --mount true 2>/dev/null || { "$@"; return; }
+  unshare --mount sh -c 'for file in /etc/passwd /etc/group; do mount -n --bind /dev/null $file 2>/dev/null; done; exec "$@"' sh "$@"
+}
+`;
+
 /** Writes a volume as a tar archive. Files that change meanwhile are in it as they were when they were read. */
 export function exportArgv(volume: string): readonly string[] {
   return volumeScript(
-    `path=$(place "$1")
-tar -c $extras --pax-option=delete=atime,delete=ctime,delete=mtime --ignore-failed-read --warning=no-file-changed -C "$path" . || [ $? = 1 ]`,
+    `${PACK}
+path=$(place "$1") last=no
+checked /dev/null pack --pax-option=delete=atime,delete=ctime,delete=mtime -C "$path" .`,
     volume,
   );
 }
 
-/** Unpacks a tar archive into an incoming volume. What an earlier try left there is deleted. */
-export function receiveArgv(incoming: string, clusterId: string): readonly string[] {
+/**
+ * Unpacks a tar archive into an incoming volume. What an earlier try left there is deleted. The folder gets the owner and mode of the volume's,
+ * unless the archive has an entry for it. Prints the number of files that the volume has now.
+ */
+export function receiveArgv(incoming: string, clusterId: string, volume: string): readonly string[] {
   return volumeScript(
     `docker volume rm "$1" >/dev/null 2>&1 || true
 path=$(open "$1" "$2")
+if old=$(place "$3" 2>/dev/null) && [ -d "$old" ]; then chown --reference="$old" "$path"; chmod "0$(stat -c %04a "$old")" "$path"; else old=; fi
 tar -x -p $extras -C "$path"
-sync -f "$path"`,
+sync -f "$path"
+{ find "$old" ! -type d -printf . 2>/dev/null || true; } | wc -c`,
     incoming,
     clusterId,
+    volume,
   );
 }
 
@@ -78,12 +123,17 @@ function passWords({ volume, work, isLast }: Pass): readonly string[] {
 }
 
 /** Compares the list of what is there with what is here. Notes what is to be sent, and writes the names that must go there. */
-export const DIFFER = `# programs that write by way of memory change a file's time only after its pages were written
+export const DIFFER = `${CHECKED}
+# after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
+if [ -s "$work/faults" ]; then cp "$work/send" "$work/suspect"; rm "$work/faults"; fi
+touch "$work/suspect"
+# programs that write by way of memory change a file's time only after its pages were written
 sync -f .
-list >"$work/here" || [ "$last" = no ]
+checked /dev/null list >"$work/here"
 { printf '.\\0'
   comm -z -13 "$work/there" "$work/here" | cut -z -d' ' -f8-
-  find . -ignore_readdir_race -cnewer "$work/since" ! -type s -print0 || [ "$last" = no ]
+  [ ! -s "$work/suspect" ] || cut -z -d' ' -f8- "$work/here" | sort -z | comm -z -12 - "$work/suspect"
+  checked /dev/null find . -ignore_readdir_race -cnewer "$work/since" ! -type s -print0
 } | sort -zu >"$work/send"
 # a name that stands for a file of another type is in the way, too
 for side in there here; do cut -z -d' ' -f1,8- "$work/$side" | sort -z >"$work/$side.names"; done
@@ -104,7 +154,8 @@ fi
 path=$(place "$volume")
 mkdir -p -m 700 "$work"
 cat >"$work/there"
-[ -e "$work/since" ] || touch "$work/since"
+# files that an earlier move left there may be damaged
+[ -e "$work/since" ] || { cut -z -d' ' -f8- "$work/there" | sort -z >"$work/suspect"; touch "$work/since"; }
 touch "$work/next"
 cd "$path"
 ${DIFFER}`,
@@ -120,10 +171,11 @@ export function removeArgv(incoming: string, clusterId: string): readonly string
 /** Writes what the last comparison found as a tar archive. */
 export function sendArgv(pass: Pass): readonly string[] {
   return volumeScript(
-    `volume=$1 work=$2 last=$3
+    `${PACK}
+volume=$1 work=$2 last=$3
 path=$(place "$volume")
-tar -c $extras --sparse --format=posix --pax-option=delete=atime,delete=ctime --ignore-failed-read --warning=no-file-changed \\
-  -C "$path" --no-recursion --null --verbatim-files-from -T "$work/send" || [ "$last" = no ]`,
+checked "$work/faults" pack --sparse --format=posix --pax-option=delete=atime,delete=ctime \\
+  -C "$path" --no-recursion --null --verbatim-files-from -T "$work/send"`,
     ...passWords(pass),
   );
 }
@@ -135,7 +187,7 @@ export function unpackArgv(incoming: string): readonly string[] {
 
 /** The pass has arrived: the next one sends what changed since this one began. */
 export function arrivedArgv(work: string): readonly string[] {
-  return volumeScript('mv "$1/next" "$1/since"', work);
+  return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', work);
 }
 
 /** Fails unless both lists are the same. */

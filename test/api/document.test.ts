@@ -125,7 +125,7 @@ function everyCall(): readonly Call[] {
     ["POST", "/v1/volumes/shop_data/restore", {}],
     ["GET", "/v1/volumes/shop_data/data"],
     ["POST", "/v1/volumes/shop_data/move", { node: "n1" }],
-    ["PUT", "/v1/volumes/shop_data/data", new Uint8Array(1_024)],
+    ["PUT", "/v1/volumes/shop_data/data?allowEmpty=1", new Uint8Array(1_024)],
     ["POST", "/v1/rebalance?dryRun=1", {}],
     ["DELETE", "/v1/services/shop_web"],
     ["DELETE", "/v1/stacks/shop"],

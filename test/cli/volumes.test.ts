@@ -3,10 +3,12 @@
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
 import { transferArrived } from "../../src/core/commands/volume-transfers.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { tarOf } from "../tar-archive.ts";
 import { Harness } from "./harness.ts";
 
 /** A node whose agent can delete data. */
@@ -83,7 +85,7 @@ test("data comes in from standard input, compressed or not, goes out to standard
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
   backend.run(10_000);
-  const archive = Buffer.concat([Buffer.alloc(1_536, "x"), Buffer.alloc(1_024)]);
+  const archive = tarOf("echo 1 > one; head -c 3000 /dev/zero > two");
   const [home = ""] = (await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).nodes;
   for (const stdin of [archive, gzipSync(archive)]) {
     const cli = new Harness({ client, stdin: stdin.toString("latin1") });
@@ -111,6 +113,54 @@ test("data comes in from standard input, compressed or not, goes out to standard
   backend.run(20_000);
   expect(await moved, mover.stderr).toBe(0);
   expect(mover.stdout).toContain(`volume shop_data moved from ${home} to ${other}`);
+});
+
+async function serveShop(): Promise<Serving> {
+  const serving = await serve();
+  join(serving.backend, "n1");
+  await deploy(serving.client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
+  serving.backend.run(10_000);
+  return serving;
+}
+
+test.each([
+  ["the archive of a mistyped path", () => tarOf("", "typo"), "the archive has no files"],
+  ["the archive of empty folders", () => tarOf("mkdir -p a/b"), "the archive has no files"],
+  ["empty input", () => Buffer.alloc(0), "the input is empty"],
+  ["a dump", () => Buffer.from("SELECT 1;\n".repeat(100)), "the input is not a tar archive"],
+  ["a short compressed dump", () => gzipSync("SELECT 1;\n"), "the input is not a tar archive"],
+  ["a zip file", () => Buffer.from("PK\u0003\u0004"), "the input is not a tar archive: it is a zip file"],
+  [
+    "an xz file",
+    () => Buffer.from("\u00FD7zXZ\0", "latin1"),
+    "the input is not a tar archive: it is compressed with xz",
+  ],
+])("an import of %s is refused and changes nothing", async (_, input, why) => {
+  const { backend, client } = await serveShop();
+  const cli = new Harness({ client, stdin: input().toString("latin1") });
+  expect(await cli.run("volume", "import", "shop_data", "--detach")).not.toBe(0);
+  expect(cli.stderr).toContain(`cannot import shop_data: ${why}`);
+  expect(backend.model.state.volumeTransfer.size).toBe(0);
+});
+
+test.each([
+  [() => tarOf("mkdir d; touch a d/b"), [], "replacing 50 files with 2 files from the archive\n$"],
+  [() => tarOf(""), ["--allow-empty"], "replacing 50 files with 0 files from the archive\n$"],
+  [() => tarOf("mkdir data; touch data/a", "data"), [], "1 file .*\nwarning: all files .* in the folder data,"],
+])("an import says how many files replace how many, and warns of a leading folder: %#", async (input, flags, said) => {
+  const { client } = await serveShop();
+  const cli = new Harness({ client, stdin: input().toString("latin1") });
+  expect(await cli.run("volume", "import", "shop_data", "--detach", ...flags)).toBe(0);
+  expect(cli.stderr).toMatch(new RegExp(said));
+});
+
+test("an export that fails in the middle says why", async () => {
+  const { backend, client } = await serveShop();
+  backend.archives.set("n1/shop_data", tarOf("seq 9000 > one").subarray(0, 5_000));
+  backend.readFailure = new DavitError("unavailable", "tar: ./one: Read error");
+  const cli = new Harness({ client, nowMs: 0 });
+  expect(await cli.run("volume", "export", "shop_data")).not.toBe(0);
+  expect(cli.stderr).toContain("cannot export shop_data: tar: ./one: Read error");
 });
 
 test("a drain says which services stop with their data, and moves their volumes first when it is told to", async () => {

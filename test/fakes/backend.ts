@@ -72,6 +72,8 @@ class Surroundings {
   readonly archives = new Map<string, Uint8Array>();
   /** Bytes that a volume takes up on a node, or an error. */
   sizeOf: (node: string, volume: string) => number = () => 4_096;
+  /** What reading a volume throws after its data. */
+  readFailure: DavitError | undefined;
   /** Backups that a volume has. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number }[] = () => [];
   /** What a node's ingress has counted. */
@@ -157,6 +159,7 @@ class Surroundings {
       if (this.joinFails !== undefined) throw this.joinFails;
     };
     const { archives } = this;
+    const readFailure = (): DavitError | undefined => this.readFailure;
     return {
       joins: {
         join: async (request, report, _signal, actor) => {
@@ -191,9 +194,12 @@ class Surroundings {
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
         read: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);
+          const failure = readFailure();
+          if (failure !== undefined) throw failure;
         },
         receive: async (node, { name }, archive) => {
           archives.set(`${node.name}/${name}`, Buffer.concat(await Array.fromAsync(archive)));
+          return 50;
         },
         discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },

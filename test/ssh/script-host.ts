@@ -42,11 +42,21 @@ export class ScriptHost {
   }
 
   /** Runs a script; throws what it said unless it ended with 0. */
-  run([program = "", ...words]: readonly string[], input: Uint8Array = new Uint8Array()): Promise<Buffer> {
+  async run(argv: readonly string[], input?: Uint8Array): Promise<Buffer> {
+    const { stdout, error } = await this.start(argv, input);
+    if (error !== undefined) throw error;
+    return stdout;
+  }
+
+  /** Runs a script; gives its output even if it fails. */
+  start(
+    [program = "", ...words]: readonly string[],
+    input: Uint8Array = new Uint8Array(),
+  ): Promise<{ readonly stdout: Buffer; readonly error?: Error }> {
     const env = { PATH: `${this.root}/bin:${process.env["PATH"] ?? ""}` };
-    return new Promise((resolve, reject) => {
+    return new Promise((resolve) => {
       const done = (error: ExecFileException | null, stdout: Buffer, stderr: Buffer): void =>
-        error === null ? resolve(stdout) : reject(new Error(stderr.toString() || error.message));
+        resolve(error === null ? { stdout } : { stdout, error: new Error(stderr.toString() || error.message) });
       const child = execFile(program, words, { env, encoding: "buffer", maxBuffer: 1e8 }, done);
       child.stdin?.on("error", () => undefined);
       child.stdin?.end(input);

@@ -127,7 +127,7 @@ test("data that is not from here is not replaced, and data that vanished is miss
 test("an archive is unpacked over nothing of an earlier try", async () => {
   sh("mkdir -p volumes/incoming/_data in; echo left > volumes/incoming/_data/left; echo 1 > in/one");
   const archive = spawnSync("tar", ["-c", "-C", join(root, "in"), "."]).stdout;
-  await run(receiveArgv("incoming", "c"), archive);
+  await run(receiveArgv("incoming", "c", "data"), archive);
   expect(sh("ls volumes/incoming/_data")).toBe("one");
   expect(existsSync(join(root, "volumes/data"))).toBe(false);
 });

@@ -3,6 +3,8 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
+import { withEndOnSuccess } from "../../core/protocol/whole-archive.ts";
+import { textOf } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { volumeSizes } from "../../ssh/host-volumes.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
@@ -29,8 +31,8 @@ export type VolumeHosts = {
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
   /** The data of a volume as a tar archive, as it comes. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
-  /** Unpacks an archive beside the volume. Resolves when all of it is on the disk; leaves nothing when it fails. */
-  readonly receive: (node: Node, volume: Volume, archive: AsyncIterable<Uint8Array>) => Promise<void>;
+  /** Unpacks an archive beside the volume. Resolves when all of it is on the disk; leaves nothing when it fails. Returns the number of files that the volume has now. */
+  readonly receive: (node: Node, volume: Volume, archive: AsyncIterable<Uint8Array>) => Promise<number>;
   /**
    * Copies what has changed since the last time, everything at first. `isLast`: nothing writes to the volume any more, and the copy must be the same
    * in the end.
@@ -62,7 +64,7 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
   };
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
-    read: (node, { name }) => stream(node, exportArgv(name)),
+    read: (node, { name }) => withEndOnSuccess(stream(node, exportArgv(name))),
     receive: async (node, volume, archive) => {
       if (receiving.has(volume.id))
         throw new DavitError("conflict", `cannot import ${volume.name}: somebody else is doing that`, {
@@ -70,7 +72,9 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
         });
       receiving.add(volume.id);
       try {
-        await drain(stream(node, receiveArgv(incomingName(volume.id), clusterId), archive));
+        return Number(
+          await textOf(stream(node, receiveArgv(incomingName(volume.id), clusterId, volume.name), archive)),
+        );
       } catch (error) {
         await discard(node, volume);
         throw error;

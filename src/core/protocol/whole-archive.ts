@@ -1,19 +1,182 @@
-// Whether a tar archive that passes by is whole. A program that writes one and is killed leaves a stream that may end between two files, and
-// unpacks without an error. Only its end tells: two blocks of zeros. Pure but for its own buffer.
+// Checks a tar archive while it passes by. GNU tar unpacks an archive that is cut off between two files, or has no files at all, without an
+// error. So the headers are followed here up to the two blocks of zeros that end an archive. Pure but for its own buffer.
 
 import { DavitError } from "../model/errors.ts";
 
-const END_BYTES = 1_024;
+const BLOCK_BYTES = 512;
+/** Long names, ACLs and extended attributes are read into memory. Real ones have some kilobytes. */
+const MAX_METADATA_BYTES = 16 * 1024 * 1024;
+/** Types of entries that describe the next entry or the archive: pax headers, long names and link targets, and the label. */
+const METADATA_TYPES = "xXgLKV";
+/** Offsets of the flag "another block of the sparse map follows" in GNU's own format. */
+const SPARSE_FLAG = { inHeader: 482, inMap: 504 };
 
-/** Passes an archive on as it comes, and throws `invalid_input` after the last piece if it is cut off. `what` reads "import shop_data". */
-export async function* wholeArchive(what: string, pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let end: Uint8Array = new Uint8Array();
+const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; readonly wayOut: string }[] = [
+  { start: "PK", name: "a zip file", wayOut: "unpack it, then send the output of: tar -c -C FOLDER ." },
+  { start: "\u00FD7zXZ", name: "compressed with xz", wayOut: "send the output of: xz -dc FILE" },
+  { start: "BZh", name: "compressed with bzip2", wayOut: "send the output of: bzip2 -dc FILE" },
+  { start: "\u001F\u008B", name: "compressed with gzip", wayOut: "send the output of: gzip -dc FILE" },
+];
+
+export type ArchiveContents = {
+  /** Entries other than folders. */
+  readonly files: number;
+  /** The folder that holds all entries, as `tar -c FOLDER` writes it. */
+  readonly leadingFolder?: string;
+};
+
+/**
+ * Passes an archive on as it comes. Throws `invalid_input` if it is no tar archive, damaged or cut off. `what` reads "import shop_data".
+ * `onEnd` is called before the end of the archive is passed on, and may throw to refuse it.
+ */
+export async function* wholeArchive(
+  what: string,
+  pieces: AsyncIterable<Uint8Array>,
+  onEnd: (contents: ArchiveContents) => void = () => undefined,
+): AsyncGenerator<Uint8Array> {
+  const reader = readEntries(what);
+  let step = reader.next();
+  let kept: Uint8Array[] = [];
+  let readBytes = 0;
+  let isFirstBlock = true;
   for await (const piece of pieces) {
-    end = piece.length >= END_BYTES ? piece.slice(-END_BYTES) : Buffer.concat([end, piece]).subarray(-END_BYTES);
+    for (let at = 0; step.done !== true && at < piece.length;) {
+      const part = piece.subarray(at, at + step.value.bytes - readBytes);
+      if (step.value.isKept) kept.push(Uint8Array.from(part));
+      at += part.length;
+      readBytes += part.length;
+      if (readBytes < step.value.bytes) break;
+      step = reader.next(Buffer.concat(kept));
+      [kept, readBytes, isFirstBlock] = [[], 0, false];
+      if (step.done === true) onEnd(step.value);
+    }
     yield piece;
   }
-  if (end.length === END_BYTES && end.every((byte) => byte === 0)) return;
-  throw new DavitError("invalid_input", `${what}: the tar archive is cut off: its end is missing`, {
+  if (step.done === true) return;
+  if (isFirstBlock && readBytes > 0) throw noArchive(what, Buffer.concat(kept));
+  const why = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
+  throw new DavitError("invalid_input", `${what}: ${why}`, {
     wayOut: "see why the program that writes the archive ended, then run the command again",
   });
+}
+
+/** Asks for the next bytes of the archive. Those that are kept are the result of the `yield`. */
+type Reader<Result> = Generator<{ readonly bytes: number; readonly isKept: boolean }, Result, Buffer>;
+const NEXT_BLOCK = { bytes: BLOCK_BYTES, isKept: true };
+
+/** What metadata entries say about the next entry. */
+type Overrides = { readonly path?: string; readonly size?: number };
+
+function* readEntries(what: string): Reader<ArchiveContents> {
+  let files = 0;
+  /** The first part of each entry's path; "" for entries directly in the archive. Two are enough to know that they differ. */
+  const folders = new Set<string>();
+  let overrides: Overrides = {};
+  let header = yield NEXT_BLOCK;
+  if (!isZeros(header) && !hasChecksum(header)) throw noArchive(what, header);
+  for (; !isZeros(header); header = yield NEXT_BLOCK) {
+    const type = header.toString("latin1", 156, 157);
+    const isMetadata = METADATA_TYPES.includes(type);
+    const size = (isMetadata ? undefined : overrides.size) ?? numberOf(header.subarray(124, 136));
+    if (!hasChecksum(header) || !Number.isSafeInteger(size) || size < 0) throw damaged(what);
+    const bytes = Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
+    if (isMetadata) {
+      if (bytes > MAX_METADATA_BYTES) throw damaged(what);
+      const data = yield { bytes, isKept: true };
+      overrides = { ...overrides, ...overridesOf(type, data.subarray(0, size)) };
+      continue;
+    }
+    const path = overrides.path ?? pathOf(header);
+    const isFolder = type === "5" || type === "D" || path.endsWith("/");
+    if (!isFolder) files++;
+    const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
+    if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
+    overrides = {};
+    let hasMap = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
+    while (hasMap) hasMap = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
+    // hard links and folders have no data, whatever size their header gives
+    if (type !== "1" && type !== "5") yield { bytes, isKept: false };
+  }
+  if (!isZeros(yield NEXT_BLOCK)) throw damaged(what);
+  const [leadingFolder = ""] = folders;
+  return folders.size === 1 && leadingFolder !== "" ? { files, leadingFolder } : { files };
+}
+
+function overridesOf(type: string, data: Buffer): Overrides {
+  if (type === "L") return { path: textOf(data) };
+  if (type !== "x" && type !== "X") return {};
+  // each record is "LENGTH key=value\n"
+  const records = new Map<string, string>();
+  for (let at = 0; at < data.length;) {
+    const length = Number.parseInt(data.toString("latin1", at, at + 20), 10);
+    if (!(length > 0)) break;
+    const [, key = "", value = ""] = /^\d+ ([^=]*)=(.*)\n$/s.exec(data.toString("utf8", at, at + length)) ?? [];
+    records.set(key, value);
+    at += length;
+  }
+  const path = records.get("GNU.sparse.name") ?? records.get("path");
+  const size = records.get("size");
+  return { ...(path === undefined ? {} : { path }), ...(size === undefined ? {} : { size: Number(size) }) };
+}
+
+function pathOf(header: Buffer): string {
+  const name = textOf(header.subarray(0, 100));
+  const hasPrefix = header.toString("latin1", 257, 263) === "ustar\0";
+  return hasPrefix ? `${textOf(header.subarray(345, 500))}/${name}` : name;
+}
+
+function textOf(field: Buffer): string {
+  const end = field.indexOf(0);
+  return field.toString("utf8", 0, end === -1 ? field.length : end);
+}
+
+/** Octal digits, or a binary number for sizes of 8 GiB and more. */
+function numberOf(field: Buffer): number {
+  if (field[0] === 0x80) return field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0);
+  return Number(`0o0${textOf(field).trim()}`);
+}
+
+/** The checksum counts its own field as spaces. Some old programs add the bytes as signed numbers. */
+function hasChecksum(header: Buffer): boolean {
+  let [unsigned, signed] = [0, 0];
+  for (let at = 0; at < BLOCK_BYTES; at++) {
+    const byte = at >= 148 && at < 156 ? 32 : (header[at] ?? 0);
+    unsigned += byte;
+    signed += byte > 127 ? byte - 256 : byte;
+  }
+  return [unsigned, signed].includes(numberOf(header.subarray(148, 156)));
+}
+
+function isZeros(block: Buffer): boolean {
+  return block.every((byte) => byte === 0);
+}
+
+function noArchive(what: string, start: Buffer): DavitError {
+  const format = OTHER_FORMATS.find((other) => start.toString("latin1").startsWith(other.start));
+  const why = `the input is not a tar archive${format === undefined ? "" : `: it is ${format.name}`}`;
+  return new DavitError("invalid_input", `${what}: ${why}`, {
+    wayOut:
+      format?.wayOut ??
+      "for the files of a folder, send the output of: tar -c -C FOLDER . Load a database dump with davit service exec",
+  });
+}
+
+function damaged(what: string): DavitError {
+  return new DavitError("invalid_input", `${what}: the tar archive is damaged: a header in it is invalid`, {
+    wayOut: "make the archive again, then run the command again",
+  });
+}
+
+/** GNU tar ends an archive with two blocks of zeros, and fills its last record of 20 blocks. */
+const END_BYTES = 22 * BLOCK_BYTES + 1;
+
+/** Holds the end of an archive back until its writer has succeeded. tar also ends an archive properly after a read error. */
+export async function* withEndOnSuccess(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  let held: Uint8Array = new Uint8Array();
+  for await (const piece of pieces) {
+    const all = Buffer.concat([held, piece]);
+    held = all.subarray(-END_BYTES);
+    if (all.length > END_BYTES) yield all.subarray(0, -END_BYTES);
+  }
+  yield held;
 }

@@ -2,7 +2,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { wholeArchive } from "../../../src/core/protocol/whole-archive.ts";
+import { type ArchiveContents, wholeArchive } from "../../../src/core/protocol/whole-archive.ts";
+import { tarOf } from "../../tar-archive.ts";
 
 async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
   let at = 0;
@@ -19,15 +20,46 @@ async function passed(bytes: Uint8Array, sizes: readonly number[]): Promise<Uint
   return Buffer.concat(pieces);
 }
 
-const CONTENT = Buffer.concat([Buffer.alloc(1_536, "x"), Buffer.alloc(1_024)]);
+const CONTENT = tarOf("seq 300 > one; head -c 2048 /dev/zero > zeros; echo 1 > two", "-b 1 one zeros two");
 
 test("an archive passes unchanged in pieces of any size; without its end it is refused", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
   await fc.assert(
-    fc.asyncProperty(sizes, fc.integer({ min: 0, max: CONTENT.length - 1 }), async (pieces, cut) => {
+    fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
       expect(Buffer.compare(await passed(CONTENT, pieces), CONTENT)).toBe(0);
       await expect(passed(CONTENT.subarray(0, cut), pieces)).rejects.toThrow("import data: the tar archive is cut off");
     }),
     { seed: 1, numRuns: 60 },
   );
+});
+
+test("an archive that is cut off after a file of zeros is refused", async () => {
+  await expect(passed(CONTENT.subarray(0, -2_048), [999])).rejects.toThrow("the tar archive is cut off");
+});
+
+test.each([0, 1])("an archive with a header that is overwritten with the byte %i is refused", async (byte) => {
+  await expect(passed(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999])).rejects.toThrow(
+    "is damaged",
+  );
+});
+
+async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefined> {
+  let contents: ArchiveContents | undefined;
+  await Array.fromAsync(wholeArchive("import data", inPieces(archive, [700]), (found) => (contents = found)));
+  return contents;
+}
+
+test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "ustar"])(
+  "files are counted and a leading folder is found in the format %s",
+  async (format) => {
+    const files = `long=data/$(printf %090d 1)/$(printf %040d 2); mkdir -p $long; touch $long/é; seq 500 > data/a; ln data/a data/b; ln -s a data/c
+      for at in $(seq 30); do echo x | dd of=data/sparse bs=16k seek=$at status=none; done`;
+    expect(await contentsOf(tarOf(files, `--format=${format} ./data`))).toEqual({ files: 5, leadingFolder: "data" });
+    expect(await contentsOf(tarOf(files, `--format=${format} .`))).toEqual({ files: 5 });
+  },
+);
+
+test("a single file, or several folders, are no leading folder", async () => {
+  expect(await contentsOf(tarOf("touch a", "a"))).toEqual({ files: 1 });
+  expect(await contentsOf(tarOf("mkdir a b; touch a/1", "a b"))).toEqual({ files: 1 });
 });

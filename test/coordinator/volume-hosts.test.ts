@@ -1,0 +1,122 @@
+// Imports, exports, moves and second copies with the real tar, on a disk that fails and with files that change.
+
+import { spawnSync } from "node:child_process";
+import { afterAll, beforeEach, expect, test } from "vitest";
+import { createCopyHosts } from "../../src/coordinator/nodes/copy-hosts.ts";
+import { createVolumeHosts } from "../../src/coordinator/nodes/volume-hosts.ts";
+import { wholeArchive } from "../../src/core/protocol/whole-archive.ts";
+import { LIST } from "../ssh/script-host.ts";
+import { tarOf } from "../tar-archive.ts";
+import { localHosts, LocalNode, VOLUME } from "./local-hosts.ts";
+
+const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
+const volumes = createVolumeHosts(localHosts(from, to));
+const copies = createCopyHosts(localHosts(from, to));
+const DATA = "volumes/data/_data";
+const PLACING = { transferId: "t1", replaces: true };
+
+beforeEach(() => {
+  for (const host of [from, to]) host.reset();
+  from.sh(`mkdir -p ${DATA}/a; cd ${DATA}; head -c 100000 /dev/zero | tr '\\0' '\\252' > a/large; echo 1 > small`);
+});
+afterAll(() => {
+  for (const host of [from, to]) host.remove();
+});
+
+/** Runs `script` in place of a program of the first node; `$real` is the program. */
+function wrap(program: string, script: string): void {
+  from.program(program, `#!/bin/bash\nreal=${from.sh(`command -v ${program}`)}\n${script}\n`);
+}
+
+/** Message, zeros and exit codes are those of GNU tar 1.34 and 1.35 under `strace -e inject=read:error=EIO`. */
+function failReads(): void {
+  wrap(
+    "tar",
+    `echo 'tar: ./a/large: Warning: Read error at byte 0, while reading 10240 bytes: Input/output error' >&2
+$real "$@" | LC_ALL=C tr '\\252' '\\0'
+[[ $* == *--ignore-failed-read* ]] || exit 2`,
+  );
+}
+
+const READ_ERROR = /a\/large: Read error .* Input\/output error/;
+const listOf = (host: LocalNode): string => host.sh(`cd ${DATA}; ${LIST}`);
+
+test.each([false, true])(
+  "a read error fails a move, and the next try sends the file again (last pass: %s)",
+  async (isLast) => {
+    failReads();
+    await expect(volumes.copy(from.node, to.node, VOLUME, isLast)).rejects.toThrow(READ_ERROR);
+    from.sh("rm bin/tar");
+    await volumes.copy(from.node, to.node, VOLUME, true);
+    await volumes.place(to.node, VOLUME, PLACING);
+    expect(listOf(to)).toBe(listOf(from));
+  },
+);
+
+test("a new move does not trust the files that a failed move has left", async () => {
+  failReads();
+  await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
+  from.sh("rm bin/tar");
+  await volumes.tidy(from.node, VOLUME);
+  await volumes.copy(from.node, to.node, VOLUME, true);
+  await volumes.place(to.node, VOLUME, PLACING);
+  expect(listOf(to)).toBe(listOf(from));
+});
+
+test("a read error fails a second copy, and the next try sends the file again, but only once", async () => {
+  await copies.follow(from.node, to.node, VOLUME, false);
+  await copies.place(to.node, VOLUME, PLACING);
+  // the file is sent under a new name, though it has not changed itself
+  from.sh(`mv ${DATA}/a ${DATA}/b`);
+  failReads();
+  await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
+  from.sh("rm bin/tar");
+  await copies.follow(from.node, to.node, VOLUME, false);
+  await copies.place(to.node, VOLUME, PLACING);
+  expect(listOf(to)).toBe(listOf(from));
+  expect(await copies.follow(from.node, to.node, VOLUME, false)).toBe(false);
+});
+
+test("a folder that cannot be listed fails a second copy", async () => {
+  wrap("find", `$real "$@"; echo "find: './a': Input/output error" >&2; exit 1`);
+  await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
+});
+
+test("a file that vanishes fails only the last pass of a move", async () => {
+  wrap("tar", `rm ${from.root}/${DATA}/brief; exec $real "$@"`);
+  from.sh(`touch ${DATA}/brief`);
+  await volumes.copy(from.node, to.node, VOLUME, false);
+  from.sh(`touch ${DATA}/brief`);
+  await expect(volumes.copy(from.node, to.node, VOLUME, true)).rejects.toThrow("brief: Cannot stat");
+});
+
+test("a tar that is killed fails a pass", async () => {
+  wrap("tar", `$real "$@"; exit 137`);
+  await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow("Command failed");
+});
+
+test("a read error fails an export, and neither tar nor an import accepts what was written", async () => {
+  failReads();
+  const pieces: Uint8Array[] = [];
+  const read = async (): Promise<void> => {
+    for await (const piece of volumes.read(from.node, VOLUME)) pieces.push(piece);
+  };
+  await expect(read()).rejects.toThrow(READ_ERROR);
+  const input = Buffer.concat(pieces);
+  expect(spawnSync("tar", ["-t"], { input }).status).toBe(2);
+  await expect(Array.fromAsync(wholeArchive("import", once(input)))).rejects.toThrow("cut off");
+});
+
+async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}
+
+test.each([
+  ["file", "2750"],
+  [".", "711"],
+])("an import counts the old files, and an archive of %s gives the folder the mode %s", async (words, mode) => {
+  from.sh(`chmod 2750 ${DATA}`);
+  expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);
+  await volumes.place(from.node, VOLUME, PLACING);
+  expect(from.sh(`stat -c %a ${DATA}; ls ${DATA}`)).toBe(`${mode}\nfile`);
+});
