@@ -168,10 +168,12 @@ export type JoiningHost = {
 
 /** How a node stands with the coordinator's sessions. */
 export type NodeContact = {
-  /** Why it is not in contact; empty when it is. */
+  /** Why it is not in contact, or what cannot be sent to it; empty when all is well. */
   readonly message: string;
   /** Its agent and the coordinator are of versions that do not work together. */
   readonly needsUpgrade: boolean;
+  /** It refuses this coordinator: why, and the command that repairs it. */
+  readonly refusal?: string | undefined;
   /** For how long, in milliseconds, it has had routes that it did not apply. */
   readonly routesBehindMs: number;
 };

@@ -212,6 +212,7 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     presence: presenceOf(world, node),
     message: messageOf(contact, status?.networkTrouble, world.leaving?.has(node.id) === true),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
+    ...maybe("refusal", contact.refusal),
     routesStale,
     ...maybe("unseenSince", status?.unseenSinceMs === undefined ? undefined : iso(status.unseenSinceMs)),
     labels: node.labels,

@@ -25,6 +25,8 @@ const nodeSchema = z
     message: text,
     /** It is not in contact because its agent does not work with this coordinator: `davit upgrade` solves that. */
     needsUpgrade: optional(z.literal(true)),
+    /** It refuses this coordinator, because it has followed another one: the message, with the command that repairs it. */
+    refusal: optional(text),
     /** It has had routes for longer than a stop by choice waits, and did not apply them. */
     routesStale: z.boolean(),
     unseenSince: optional(time),

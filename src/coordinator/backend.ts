@@ -32,7 +32,10 @@ import type { RefusalLog } from "./refusal-log.ts";
 export type BackendInput = {
   readonly queue: CommitQueue;
   readonly store: Pick<Store, "events" | "audit">;
-  readonly coordinator: Pick<Coordinator, "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "routesBehindMs">;
+  readonly coordinator: Pick<
+    Coordinator,
+    "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "refusalOf" | "routesBehindMs"
+  >;
   readonly joins: Pick<Joins, "join" | "underWay">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
@@ -122,6 +125,7 @@ export function createBackend(input: BackendInput): Backend {
     nodeContact: (id) => ({
       message: queue.state.removedNode.has(id) ? input.cleaningMessageOf(id) : coordinator.messageOf(id),
       needsUpgrade: coordinator.needsUpgrade(id),
+      refusal: coordinator.refusalOf(id),
       routesBehindMs: coordinator.routesBehindMs(id),
     }),
     seal: input.seal,

@@ -2,7 +2,7 @@
 // is a line below.
 
 import { isLost, lagging } from "../core/facts/nodes.ts";
-import { DavitError } from "../core/model/errors.ts";
+import type { DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
 import type { NextTick } from "../core/model/job.ts";
 import type { EpochChain } from "../core/model/lease.ts";
@@ -24,6 +24,7 @@ import { FunctionRuntimeLoop } from "./loops/function-runtime.ts";
 import { ScaleLoop } from "./loops/scale-loop.ts";
 import { SpreadLoop } from "./loops/spread-loop.ts";
 import { LeavingNodes } from "./nodes/leaving-nodes.ts";
+import { NodeAnswers } from "./nodes/node-answers.ts";
 import type { SessionEvents } from "./nodes/node-session.ts";
 import { Observations } from "./nodes/observations.ts";
 import { PresenceLoop } from "./nodes/presence.ts";
@@ -42,7 +43,7 @@ export type CoordinatorInput = {
   readonly reconnectMs: ReconnectPolicy;
   readonly trust: Trust;
   readonly unseal: (sealed: string) => string;
-  /** Called if this coordinator must exit, because an agent follows another chain of epochs. */
+  /** Called if this coordinator must exit, because most agents follow another chain of epochs. */
   readonly fatal: (error: DavitError) => void;
   /** Tells the SSH part that a node was removed. */
   readonly forget: (id: NodeId) => void;
@@ -66,6 +67,7 @@ export class Coordinator {
   readonly #observations: Observations;
   readonly #presence: PresenceLoop;
   readonly #sessions: Sessions;
+  readonly #answers: NodeAnswers;
   readonly #leaving: LeavingNodes;
   readonly #loop: ControlLoop;
   readonly #scale: ScaleLoop;
@@ -80,7 +82,7 @@ export class Coordinator {
     const { queue, clock, random, hasher, log } = input;
     this.#index = new WorkIndex(queue.state);
     this.#documents = new WorkDocuments({ hasher, unseal: input.unseal });
-    this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal);
+    this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal, log.with({ part: "routes" }));
     this.#observations = new Observations(queue, clock, log.with({ part: "observations" }));
     this.#leaving = new LeavingNodes({
       queue,
@@ -97,10 +99,12 @@ export class Coordinator {
     this.context = context;
     this.#loop = new ControlLoop(context, { random, nextTick: input.nextTick, onRest: () => this.#leaving.answer() });
     this.#scale = new ScaleLoop(context);
+    this.#answers = this.#createAnswers();
     this.#sessions = this.#createSessions();
     this.#presence = new PresenceLoop(context, {
       probeThrough: (id) => this.#sessions.probeThrough(id),
       isLeaving: (id) => this.#leaving.ids.has(id),
+      isRefusing: (id) => this.refusalOf(id) !== undefined,
       onChange: () => {
         this.#known = undefined;
         this.#wake();
@@ -163,9 +167,15 @@ export class Coordinator {
     return { sessions, isSettled: isSettled && this.isReady(id) };
   }
 
-  /** Why a node is not connected; empty if it is. */
+  /** Why a node is not connected, or what cannot be sent to it; empty if all is well. */
   messageOf(id: NodeId): string {
-    return this.#sessions.messageOf(id);
+    if (!this.#sessions.isOpen(id)) return this.refusalOf(id) ?? this.#sessions.messageOf(id);
+    return [...this.#sessions.workProblemsOf(id), ...this.#routes.problems].join("; ");
+  }
+
+  /** Of a node that refuses this coordinator: why, and the command that repairs it. */
+  refusalOf(id: NodeId): string | undefined {
+    return this.#answers.refusalOf(id);
   }
 
   /** Whether a node is not connected because its agent's version does not work with this coordinator. */
@@ -205,6 +215,7 @@ export class Coordinator {
   #nodesChanged(): void {
     const { queue, forget } = this.#input;
     this.#sessions.sync();
+    this.#answers.recount();
     for (const id of [...this.#measured.keys(), ...this.#progress.keys(), ...this.#contacts.keys()]) {
       if (queue.state.node.has(id)) continue;
       this.#contacts.delete(id);
@@ -236,6 +247,17 @@ export class Coordinator {
     return { inReach, byAll };
   }
 
+  #createAnswers(): NodeAnswers {
+    const { queue, log, fatal } = this.#input;
+    return new NodeAnswers({
+      queue,
+      log: log.with({ part: "session" }),
+      fatal,
+      pause: (reason) => this.#sessions.reopen(reason),
+      resume: () => this.#sessions.retryAll(),
+    });
+  }
+
   #createSessions(): Sessions {
     const { queue, chain, clock, random, log, dialer, reconnectMs, trust, unseal } = this.#input;
     return new Sessions({
@@ -243,6 +265,7 @@ export class Coordinator {
       random,
       reconnectMs,
       state: () => queue.state,
+      pauseReason: () => this.#answers.pauseReason,
       onContact: (id) => {
         log.info("node connected", { node: queue.state.node.get(id)?.name ?? id });
         this.#contacts.set(id, { sessions: this.contactOf(id).sessions + 1, isSettled: false });
@@ -273,6 +296,7 @@ export class Coordinator {
     return {
       heartbeat: (id) => this.#presence.heartbeat(id),
       welcomed: (id, { node, tasks }) => {
+        this.#answers.accepted(id);
         const committed = this.#observations.greeting(id, node, tasks);
         // wait only for a node that was lost: what is known of others is good enough, and their heartbeats must count while the disk is slow
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
@@ -298,15 +322,7 @@ export class Coordinator {
         this.#leaving.ended(session.node.id);
         this.#presence.contactLost(session.node.id);
       },
-      forked: (id, message) => {
-        const name = this.#input.queue.state.node.get(id)?.name ?? id;
-        this.#input.fatal(
-          new DavitError("forked_history", `${name} refuses this coordinator: ${message}`, {
-            wayOut:
-              "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this data",
-          }),
-        );
-      },
+      forked: (id, message) => this.#answers.refused(id, message),
     };
   }
 }

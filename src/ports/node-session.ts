@@ -5,6 +5,8 @@ import type { AgentFrame, CoordinatorFrame } from "../core/protocol/frames.ts";
 /** One open control stream: frames in order, until it closes. */
 export interface ControlStream {
   send(frame: CoordinatorFrame): void;
+  /** True while a large frame waits to be written. Sending another one then closes the stream as stuck. */
+  readonly isFull?: boolean;
   /** Called for each frame, in order. Set before anything is read. */
   onFrame(receive: (frame: AgentFrame) => void): void;
   /** Called once, with why. */

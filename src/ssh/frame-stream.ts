@@ -33,6 +33,10 @@ class FrameStream implements ControlStream {
     void connectionClosed.then((reason) => this.close(reason));
   }
 
+  get isFull(): boolean {
+    return this.#isLargeWaiting;
+  }
+
   send(frame: CoordinatorFrame): void {
     if (this.#closeReason !== undefined) return;
     const bytes = encodeFrame(frame);

@@ -35,6 +35,26 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
+test("the next part of large assignments waits while the stream is full", async () => {
+  const { world, side, link, session } = await connected();
+  session.sendWork();
+  await until("the agent has work", () => world.core.held.position !== undefined);
+  const { container } = workOf(1);
+  const env = { LARGE: "x".repeat(600_000) };
+  side.sections = sectionsOf([NODE, ...[1, 2].map((number) => workOf(number, { container: { ...container, env } }))]);
+  side.revision += 1;
+  session.sendWork();
+  Object.assign(link.coordinator, { isFull: true });
+  await until("the first part arrived", () => world.core.held.tasks.size === 1);
+  await world.clock.advance(100);
+  expect(world.core.held.tasks.size).toBe(1);
+  expect(world.core.held.position?.generation).toBe(1);
+  Object.assign(link.coordinator, { isFull: false });
+  world.core.sendProgress();
+  await until("the second part arrived", () => world.core.held.tasks.size === 2);
+  expect(world.core.held.position?.generation).toBe(2);
+});
+
 describe("who is obeyed", () => {
   test("an opening by the issuer is answered with the node's own signature, and the agent holds a lease", async () => {
     const { world, side } = await connected();

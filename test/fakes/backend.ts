@@ -139,6 +139,7 @@ class Surroundings {
       },
       messageOf: () => "",
       needsUpgrade: () => false,
+      refusalOf: () => undefined,
       routesBehindMs: () => 0,
     };
   }

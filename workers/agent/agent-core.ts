@@ -307,6 +307,8 @@ export class AgentCore implements SessionShared {
     this.#network.wake();
     this.sendProgress();
     this.#reconciler.wake();
+    // the node's section comes last: until then, tasks that use these files may be missing
+    if (this.held.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store
         .retain(() => [...this.held.tasks.values()])

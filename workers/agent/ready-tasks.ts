@@ -24,7 +24,7 @@ export class ReadyTasks {
 
   /** True when other tasks are ready than at the last look. Without work nothing is known: the agent may have lost its files. */
   look(): boolean {
-    if (this.#held.position === undefined) return false;
+    if (this.#held.node === undefined) return false;
     const isReady = ({ status }: TaskRun): boolean => status.state === "running" && status.healthy === true;
     const ready = new Set([...this.#runs.all.values()].filter(isReady).map(({ status }) => status.id as string));
     if (this.#ids?.symmetricDifference(ready).size === 0) return false;

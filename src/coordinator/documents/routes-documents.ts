@@ -3,8 +3,10 @@
 
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
-import type { Routes, RoutesSection } from "../../core/model/routes.ts";
+import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/routes.ts";
 import type { State } from "../../core/model/world.ts";
+import { MAX_SECTION_BYTES } from "../../core/protocol/frames.ts";
+import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
 import { MESH_SECTION, meshRoutes, networkRoutes, networkSection } from "../../core/routes/cluster-routes.ts";
 import {
   CHALLENGE_SECTION,
@@ -17,6 +19,7 @@ import {
 import { serviceRoutes, serviceSection } from "../../core/routes/service-routes.ts";
 import { isNodeLost } from "../../core/routes/standing.ts";
 import type { Hasher } from "../../ports/hasher.ts";
+import type { Log } from "../../ports/log.ts";
 
 type Section = Routes["sections"][string];
 type Place = { readonly serviceId: ServiceId; readonly nodeId: NodeId | undefined };
@@ -30,13 +33,17 @@ export class RoutesDocuments {
   readonly #dirtyCertificates = new Set<string>();
   readonly #unseal: (sealed: string) => string;
   readonly #lost = new Set<string>();
+  readonly #log: Log | undefined;
+  /** Why routes are left out, by service. */
+  readonly #problems = new Map<string, string>();
   #isClusterDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
   #version = 0;
 
   /** `unseal` decrypts values that are stored encrypted. */
-  constructor(hasher: Hasher, state: State, unseal: (sealed: string) => string) {
+  constructor(hasher: Hasher, state: State, unseal: (sealed: string) => string, log?: Log) {
+    this.#log = log;
     this.#hasher = hasher;
     this.#unseal = unseal;
     for (const id of state.certificate.keys()) this.#dirtyCertificates.add(id);
@@ -92,7 +99,7 @@ export class RoutesDocuments {
     for (const id of this.#dirty) {
       const tasks = [...(this.#tasksOf.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
       put.push([serviceSection(id), serviceRoutes(state, asId(id), tasks)]);
-      put.push([ingressSection(id), ingressRoutes(state, asId(id))]);
+      put.push([ingressSection(id), this.#ifSendable(id, ingressRoutes(state, asId(id)))]);
     }
     if (this.#dirtyCertificates.size > 0) put.push(...this.#certificates(state));
     this.#isClusterDirty = false;
@@ -101,6 +108,24 @@ export class RoutesDocuments {
     this.#dirtyCertificates.clear();
     this.#take(put);
     return { version: this.#version, sections: this.#sections };
+  }
+
+  /** One sentence for each service whose ingress routes are too large to be sent. */
+  get problems(): readonly string[] {
+    return [...this.#problems.values()];
+  }
+
+  /** Version 0.2.0 stored routes of any size. A section that agents cannot read would end every session. */
+  #ifSendable(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
+    const bytes = routes === undefined ? 0 : jsonBytes(routes);
+    if (routes === undefined || bytes <= MAX_SECTION_BYTES) {
+      this.#problems.delete(serviceId);
+      return routes;
+    }
+    const problem = `cannot send the ingress routes of ${routes.name}: ${describeSize(bytes)} are more than a node accepts. Deploy smaller routes, or run davit service rm ${routes.name}`;
+    if (this.#problems.get(serviceId) !== problem) this.#log?.error(problem);
+    this.#problems.set(serviceId, problem);
+    return undefined;
   }
 
   #take(put: readonly (readonly [string, RoutesSection | undefined])[]): void {

@@ -6,6 +6,7 @@ import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { VolumePin } from "../../core/model/volume-pin.ts";
 import type { LoginsWork, Work, WorkSection } from "../../core/model/work.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
+import { stoppingWork } from "../../core/work/stopping-work.ts";
 import { mountedConfigs, nodeWork, taskSection, taskWork } from "../../core/work/work-of.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 
@@ -51,7 +52,8 @@ export class WorkDocuments {
     const cached = this.#cache.get(task);
     if (cached !== undefined && cached.version === version && cached.pins.every((pin, at) => pin === pins[at]))
       return cached.section;
-    const section = this.#hashed(taskWork(state, task));
+    const work = taskWork(state, task);
+    const section = this.#hashed(task.desired === "running" ? work : stoppingWork(work));
     this.#cache.set(task, { version, pins, section });
     return section;
   }

@@ -5,7 +5,7 @@ import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { type EpochChain, LEASE_MS } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
-import type { Work, WorkPosition } from "../../core/model/work.ts";
+import type { Work } from "../../core/model/work.ts";
 import type { NodeProgress } from "../../core/model/world.ts";
 import {
   type AgentFrame,
@@ -23,6 +23,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
 import { type RoutesChanges, type RoutesNow, RoutesSender } from "../documents/routes-sender.ts";
+import { WorkSender } from "../documents/work-sender.ts";
 
 /** Time limit for opening a session. If it takes longer, the agent hangs, and another try costs little. */
 export const OPENING_TIMEOUT_MS = 5_000;
@@ -30,7 +31,7 @@ export const OPENING_TIMEOUT_MS = 5_000;
 /** Events of a session, for its owner. */
 export interface SessionEvents {
   heartbeat(id: NodeId): void;
-  /** The node has connected. No other event of it follows until this resolves. */
+  /** The node has connected. No other event of it follows until this resolves. If it rejects, the opening fails. */
   welcomed(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
   observed(id: NodeId, frame: Observe): void;
   facts(id: NodeId, facts: Welcome["node"]): void;
@@ -40,7 +41,7 @@ export interface SessionEvents {
   /** The node's host is shutting down, or no longer. */
   leaving(id: NodeId, isLeaving: boolean): void;
   closed(session: NodeSession, reason: string): void;
-  /** The agent follows another chain of epochs, so this coordinator must stop. */
+  /** The agent follows another chain of epochs, and refuses this coordinator. */
   forked(id: NodeId, message: string): void;
 }
 
@@ -79,11 +80,7 @@ export class NodeSession {
   readonly node: Node;
   readonly #stream: ControlStream;
   readonly #context: SessionContext;
-  /** Hash of each section that the agent has, or will have when it has read everything that was sent. */
-  readonly #sent = new Map<string, string>();
-  #position: WorkPosition | undefined;
-  /** True after the first complete sending of the work. From then on, each commit that changes it is sent immediately. */
-  #isWorkSent = false;
+  #work: WorkSender | undefined;
   #routes: RoutesSender | undefined;
   #closed: string | undefined;
 
@@ -144,12 +141,22 @@ export class NodeSession {
   }
 
   #begin(welcome: Welcome): void {
-    const { chain, clock, routes, routesChanges, isFreeForRoutes, events } = this.#context;
-    this.#position = welcome.held;
-    for (const [key, hash] of Object.entries(welcome.heldHashes)) this.#sent.set(key, hash);
+    const { chain, clock, log, sections, statusOf, routes, routesChanges, isFreeForRoutes, events } = this.#context;
+    const epoch = chain.at(-1)?.epoch ?? 0;
+    this.#work = new WorkSender(
+      {
+        epoch,
+        log: log.with({ node: this.node.name }),
+        now: () => sections(this.node.id),
+        statusOf,
+        isStreamFull: () => this.#stream.isFull === true,
+        send: (frame) => this.#stream.send(frame),
+      },
+      welcome,
+    );
     this.#routes = new RoutesSender(
       {
-        epoch: chain.at(-1)?.epoch ?? 0,
+        epoch,
         now: routes,
         changes: routesChanges,
         isFree: () => isFreeForRoutes(this),
@@ -186,14 +193,12 @@ export class NodeSession {
         return events.leaving(id, true);
       case "applied":
         events.progress(id, { workApplied: frame.applied.generation });
+        this.#work?.confirm(frame.received);
         return frame.routes === undefined ? undefined : this.#routes?.progress(frame.routes);
       case "moreRoutes":
         return this.#routes?.more();
       case "resync":
-        if (frame.of === "routes") return this.#routes?.resync();
-        this.#sent.clear();
-        this.#position = undefined;
-        return this.sendWork();
+        return (frame.of === "routes" ? this.#routes : this.#work)?.resync();
       case "wantConfig":
         return this.#sendConfigPart(frame);
       case "refuse":
@@ -215,6 +220,7 @@ export class NodeSession {
     if (newest === undefined) return;
     // the lease starts now, before the answer is sent
     events.heartbeat(this.node.id);
+    const work = this.#work?.target;
     this.#stream.send({
       type: "grant",
       seq,
@@ -222,7 +228,7 @@ export class NodeSession {
       nonce: newest.nonce,
       leaseMs: LEASE_MS,
       issuerTimeMs: clock.nowMs(),
-      ...(this.#isWorkSent && this.#position !== undefined ? { work: this.#position } : {}),
+      ...(work === undefined ? {} : { work }),
     });
   }
 
@@ -233,28 +239,12 @@ export class NodeSession {
 
   /** Sends the parts of its work that the agent does not have yet. */
   sendWork(): void {
-    if (this.#closed !== undefined) return;
-    this.#isWorkSent = true;
-    const { revision, sections } = this.#context.sections(this.node.id);
-    const put: Record<string, Work["sections"][string]> = {};
-    for (const [key, section] of Object.entries(sections)) if (this.#sent.get(key) !== section.hash) put[key] = section;
-    const drop = [...this.#sent.keys()].filter((key) => sections[key] === undefined);
-    if (this.#position !== undefined && Object.keys(put).length === 0 && drop.length === 0) return;
-    const position: WorkPosition = { epoch: this.#context.chain.at(-1)?.epoch ?? 0, generation: revision };
-    const rest = this.#position === undefined ? { known: this.#knownOf(sections) } : { base: this.#position };
-    this.#stream.send({ type: "work", delta: { ...position, ...rest, put, drop } });
-    for (const [key, section] of Object.entries(put)) this.#sent.set(key, section.hash);
-    for (const key of drop) this.#sent.delete(key);
-    this.#position = position;
+    if (this.#closed === undefined) this.#work?.sendChanges();
   }
 
-  #knownOf(sections: Work["sections"]): Record<string, TaskStatus> {
-    const known: Record<string, TaskStatus> = {};
-    for (const { content } of Object.values(sections)) {
-      const status = content.kind === "task" ? this.#context.statusOf(content.taskId) : undefined;
-      if (status !== undefined) known[status.id] = status;
-    }
-    return known;
+  /** Why assignments of this node are not sent. */
+  get workProblems(): readonly string[] {
+    return this.#work?.problems ?? [];
   }
 
   /** Sends the routes that the agent does not have yet, when it has received those being sent. */

@@ -28,6 +28,8 @@ export type PresenceInput = {
   readonly probeThrough: (id: NodeId) => Promise<boolean>;
   /** True if the node's host was shut down normally. */
   readonly isLeaving: (id: NodeId) => boolean;
+  /** True if the node answers, but refuses this coordinator. */
+  readonly isRefusing?: (id: NodeId) => boolean;
   /** Called when the state of a node changed, or failover was suspended or resumed. Run the planner then. */
   readonly onChange: () => void;
 };
@@ -168,7 +170,8 @@ export class PresenceLoop extends Controller {
         this.#isRecording = false;
         // the time of the judgement, which is earlier if the disk is slow; boot time has fractions
         const judgedMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#table.tickedMs));
-        return { ...lossesAndReturns(state, this.#presence, judgedMs, this.#input.isLeaving), result: undefined };
+        const { isLeaving, isRefusing } = this.#input;
+        return { ...lossesAndReturns(state, this.#presence, judgedMs, isLeaving, isRefusing), result: undefined };
       })
       .then(() => void (this.#failure = undefined))
       .catch((error: unknown) => {
@@ -195,6 +198,7 @@ export function lossesAndReturns(
   presence: ReadonlyMap<NodeId, Presence>,
   nowMs: number,
   isLeaving: (id: NodeId) => boolean,
+  isRefusing: (id: NodeId) => boolean = () => false,
 ): { changes: Change[]; events: EventDraft[] } {
   const changes: Change[] = [];
   const events: EventDraft[] = [];
@@ -204,14 +208,15 @@ export function lossesAndReturns(
     if (now === "lost" && status.unseenSinceMs === undefined) {
       const lostAtMs = isLeaving(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-KEPT_LOSSES);
       changes.push({ op: "put", kind: "nodeStatus", record: { ...status, unseenSinceMs: nowMs, lostAtMs } });
+      const cause = isRefusing(id)
+        ? "it refuses this coordinator"
+        : "it does not respond, and no other node reaches it";
       events.push(
         nodeEvent(
           state,
           id,
           "node.lost",
-          isLeaving(id)
-            ? "is off: its host was shut down"
-            : "is lost: it does not respond, and no other node reaches it. Its tasks start on other nodes",
+          isLeaving(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
         ),
       );
     } else if (now === "ready" && status.unseenSinceMs !== undefined) {

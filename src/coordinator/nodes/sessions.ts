@@ -36,6 +36,8 @@ export type SessionsInput = {
   readonly state: () => State;
   readonly context: Omit<SessionContext, "isFreeForRoutes" | "routesChanges">;
   readonly onContact: (id: NodeId) => void;
+  /** Why no session may stay open now; undefined if they may. */
+  readonly pauseReason: () => string | undefined;
 };
 
 export class Sessions {
@@ -50,6 +52,15 @@ export class Sessions {
     this.#routes = new RoutesThrottle(input.context.clock);
     this.#context = {
       ...input.context,
+      events: {
+        ...input.context.events,
+        // before the first heartbeat, so that the node does not become ready
+        welcomed: (id, welcome) => {
+          const welcomed = input.context.events.welcomed(id, welcome);
+          const reason = input.pauseReason();
+          return reason === undefined ? welcomed : Promise.reject(new DavitError("unavailable", reason));
+        },
+      },
       routesChanges: new RoutesChanges(),
       isFreeForRoutes: (session) => this.#routes.add([session]),
     };
@@ -98,6 +109,16 @@ export class Sessions {
     link.timer = undefined;
     link.attempt = 0;
     this.#dialSoon(link.node.id);
+  }
+
+  /** Tries all nodes without a session now. */
+  retryAll(): void {
+    for (const link of this.#links.values()) if (link.session === undefined) this.#retryNow(link);
+  }
+
+  /** Why assignments of a connected node are not sent. */
+  workProblemsOf(id: NodeId): readonly string[] {
+    return this.#links.get(id)?.session?.workProblems ?? [];
   }
 
   /** The message to show for a node that is not connected. */
@@ -211,6 +232,11 @@ export class Sessions {
   async #adopt(link: Link, stream: ControlStream): Promise<void> {
     const session = await NodeSession.open(link.node, stream, this.#context);
     if (this.#stopped || this.#links.get(link.node.id) !== link) return session.close("no longer wanted");
+    const pauseReason = this.#input.pauseReason();
+    if (pauseReason !== undefined) {
+      session.close(pauseReason);
+      throw new DavitError("unavailable", pauseReason);
+    }
     const older = link.session;
     link.session = session;
     link.message = "";

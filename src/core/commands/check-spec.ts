@@ -19,6 +19,7 @@ import { configFaults } from "./check-configs.ts";
 import { copyFaults } from "./check-copies.ts";
 import { ingressClashes, ingressFaults } from "./check-ingress.ts";
 import { scaleFaults } from "./check-scale.ts";
+import { sizeFaults } from "./check-size.ts";
 import { jobFaults, orderFaults } from "./check-jobs.ts";
 import { dependencyFaults } from "./check-dependencies.ts";
 import type { CommandContext } from "./command.ts";
@@ -52,7 +53,11 @@ export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], con
   for (const service of spec.services) {
     if (service.stack !== spec.name)
       faults.push(invalid(service.name, `belongs to stack '${service.stack ?? ""}', not to '${spec.name}'`));
-    faults.push(...serviceFaults(service, context), ...referenceFaults(service, spec));
+    faults.push(
+      ...serviceFaults(service, context),
+      ...sizeFaults(service, spec.volumes),
+      ...referenceFaults(service, spec),
+    );
   }
   faults.push(...networkNameFaults(spec.networks), ...foreignStackFaults(spec));
   for (const volume of spec.volumes)
@@ -72,7 +77,7 @@ export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], con
 
 /** Throws like `checkStack`, for one service on its own. */
 export function checkService(what: string, spec: ServiceSpec, context: CommandContext): void {
-  refuse(what, serviceFaults(spec, context));
+  refuse(what, [...serviceFaults(spec, context), ...sizeFaults(spec, [])]);
 }
 
 /** Throws `invalid_input` for a number of replicas out of range. */

@@ -18,6 +18,12 @@ export const PROTOCOL_VERSION = 4;
 export const OPENING_VERSION = 1;
 /** The largest line that either side accepts: a full work document of a few hundred tasks. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
+/** The largest section of assignments or routes that is sent. The rest of a frame is for its other fields. */
+export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
+/** A part of a node's assignments. The agent writes all of them to its disk for each part, so parts are not small. */
+export const WORK_PART_BYTES = 1024 * 1024;
+/** With more assignments than this unconfirmed, the next ones wait: half of what may wait on the stream. */
+export const UNCONFIRMED_WORK_BYTES = 32 * 1024;
 /** Characters of one part of a config, a multiple of four: half of what may wait, so that heartbeats and grants pass between the parts. */
 export const CONFIG_PART_CHARS = 32 * 1024;
 /** A part of the routes: with heartbeats and grants beside it, it stays well below what may wait. */

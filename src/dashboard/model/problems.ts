@@ -96,7 +96,8 @@ function ofNode(node: NodeView): Problem | undefined {
   };
 }
 
-function adviceFor({ name, presence, needsUpgrade }: NodeView): string {
+function adviceFor({ name, presence, needsUpgrade, refusal }: NodeView): string {
+  if (refusal !== undefined) return "Decide which coordinator to keep, and stop the other one.";
   if (needsUpgrade === true) return "Run davit upgrade.";
   if (presence === "ready") return `Remove the cause on the host. davit node check ${name} tests its network.`;
   if (presence === "confirmed dead")

@@ -141,6 +141,17 @@ test("nodes also accept such a coordinator after epoch.json is removed by hand, 
   expect(await containers()).toEqual(before);
 });
 
+test("a coordinator that one of two nodes refuses shows a command that repairs that node", async () => {
+  const before = await containers();
+  await lab.on("n3", `echo '{"epoch":900,"nonce":"other"}' >/var/lib/davit/epoch.json; systemctl restart davit-agent`);
+  const refusal = async () => (await nodesOfFirst()).find(({ name }) => name === "n3")?.refusal;
+  await waitUntil("n3 refuses", 30_000, async () => (await refusal()) !== undefined);
+  await lab.on("n3", (await refusal())?.split("as root on n3: ")[1] ?? "false");
+  await untilReady();
+  expect(await refusal()).toBeUndefined();
+  expect(await containers()).toEqual(before);
+});
+
 test("a coordinator whose write-ahead log is lost starts only with --accept-lost-changes", async () => {
   const before = await containers();
   await onFirst("davit node pause n2 && davit node activate n2");

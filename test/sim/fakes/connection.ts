@@ -73,6 +73,10 @@ class End<Out extends Frame, In extends Frame> {
     return this.#life;
   }
 
+  get isFull(): boolean {
+    return this.#connection.isLargeWaiting(this.side);
+  }
+
   send(frame: Out): void {
     if (this.isOpen) this.#connection.carry(this.side, encodeFrame(frame), frame.type);
   }
@@ -174,10 +178,14 @@ export class Connection {
     }
   }
 
+  isLargeWaiting(side: Side): boolean {
+    return this.#flows[side].messages.some(({ bytes }, at) => at > 0 && bytes.length > MAX_QUEUED_BYTES);
+  }
+
   /** Takes what one side sends. */
   carry(side: Side, bytes: Uint8Array, what: string): void {
     const flow = this.#flows[side];
-    if (side === "coordinator" && flow.bytes + bytes.length > MAX_QUEUED_BYTES && flow.messages.length > 1) {
+    if (side === "coordinator" && isOverfull([...flow.messages.map((one) => one.bytes), bytes])) {
       this.#ends.coordinator.close(`stuck: ${flow.bytes} bytes wait to be read by the agent`);
       return;
     }
@@ -283,4 +291,10 @@ export class Connection {
   #isBothWays(): boolean {
     return this.#network.isOpen(this.#flows.coordinator.way) && this.#network.isOpen(this.#flows.agent.way);
   }
+}
+
+/** The rule of src/ssh/frame-stream.ts: the first frame is being written, and one large frame may wait beside the small ones. */
+function isOverfull([_written, ...waiting]: readonly Uint8Array[]): boolean {
+  const small = waiting.filter(({ length }) => length <= MAX_QUEUED_BYTES);
+  return waiting.length - small.length > 1 || small.reduce((sum, { length }) => sum + length, 0) > MAX_QUEUED_BYTES;
 }

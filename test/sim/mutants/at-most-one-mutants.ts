@@ -29,7 +29,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a grant names the work that the node says it has",
     in: "NodeSession.#grant",
-    find: "...(this.#isWorkSent && this.#position !== undefined ? { work: this.#position } : {})",
+    find: "...(work === undefined ? {} : { work })",
     replace: "work: { epoch: 0, generation: 0 }",
     faults: [...CUTS, "agent's disk slow"],
   },

@@ -86,6 +86,8 @@ class SocketStream implements AgentStream {
     try {
       for (const frame of this.#decoder.push(bytes)) this.#onFrame(frame as CoordinatorFrame);
     } catch (error) {
+      // otherwise the coordinator sees only that the stream ended
+      this.send({ type: "refuse", code: "protocol", message: reasonOf(error) });
       this.close(reasonOf(error));
     }
   }

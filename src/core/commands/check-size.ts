@@ -1,0 +1,34 @@
+// Limits on the size of a service. Each of its tasks is sent to its node as one piece, and so are its ingress routes. Pure.
+
+import type { ServiceSpec, VolumeSpec } from "../model/service-spec.ts";
+import { describeSize, jsonBytes } from "../protocol/sizes.ts";
+import type { Fault } from "./fault.ts";
+
+/** Linux starts no program with more than 2 MiB of environment and arguments. With its placeholders filled in, a task still fits into one frame. */
+const MAX_SERVICE_BYTES = 2 * 1024 * 1024;
+/** Enough for the largest number of routes, each with two pages of the largest size. */
+const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
+
+/** `volumes`: those of the stack. The settings of the mounted ones are sent with each task, so they count too. */
+export function sizeFaults({ ingress = [], ...spec }: ServiceSpec, volumes: readonly VolumeSpec[]): readonly Fault[] {
+  const names = new Set(spec.template.container.mounts.flatMap((one) => (one.kind === "volume" ? one.volume : [])));
+  const mounted = volumes.filter(({ name }) => names.has(name)).map(({ driverOpts, labels }) => [driverOpts, labels]);
+  const serviceBytes = jsonBytes([spec, mounted]);
+  const ingressBytes = jsonBytes(ingress);
+  const faults: Fault[] = [];
+  if (serviceBytes > MAX_SERVICE_BYTES)
+    faults.push({
+      code: "too_large",
+      where: spec.name,
+      message: `its specification has ${describeSize(serviceBytes)}, and the limit is ${describeSize(MAX_SERVICE_BYTES)}`,
+      wayOut: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
+    });
+  if (ingressBytes > MAX_INGRESS_BYTES)
+    faults.push({
+      code: "too_large",
+      where: spec.name,
+      message: `its ingress routes have ${describeSize(ingressBytes)}, and the limit is ${describeSize(MAX_INGRESS_BYTES)}`,
+      wayOut: "shorten their headers and pages. A YAML alias counts at each use",
+    });
+  return faults;
+}

@@ -1,0 +1,57 @@
+// Chooses the sections of the next work frame for a node. A change that is too large for one frame is sent as several ordinary changes, so agents of
+// all versions understand it. Pure.
+
+import type { TaskId } from "../model/ids.ts";
+import type { TaskStatus } from "../model/records.ts";
+import type { Work, WorkSection } from "../model/work.ts";
+import { MAX_SECTION_BYTES, WORK_PART_BYTES } from "../protocol/frames.ts";
+import { jsonBytes } from "../protocol/sizes.ts";
+import { stateRank } from "./merge-status.ts";
+
+export type SizedSection = { readonly key: string; readonly section: Work["sections"][string]; readonly bytes: number };
+
+export type WorkPart = {
+  readonly put: Work["sections"];
+  /** The last reported status of the tasks in `put`; empty unless `statusOf` was given. */
+  readonly known: Readonly<Record<string, TaskStatus>>;
+  readonly bytes: number;
+  readonly isLast: boolean;
+};
+
+/**
+ * Takes as many of the missing sections as fit, and at least one. `statusOf` is given for an agent that has no assignments. Such an agent accepts
+ * statuses only with the first part, which is therefore as large as a frame allows.
+ */
+export function nextWorkPart(
+  missing: readonly SizedSection[],
+  statusOf?: (taskId: TaskId) => TaskStatus | undefined,
+): WorkPart {
+  const maxBytes = statusOf === undefined ? WORK_PART_BYTES : MAX_SECTION_BYTES;
+  const ranked = missing.map((one) => {
+    const { content } = one.section;
+    const status = content.kind === "task" ? statusOf?.(content.taskId) : undefined;
+    return { ...one, status, rank: rankOf(content, status) };
+  });
+  const put: Record<string, Work["sections"][string]> = {};
+  const known: Record<string, TaskStatus> = {};
+  let bytes = 0;
+  for (const { key, section, status, bytes: sectionBytes } of ranked.toSorted((a, b) => a.rank - b.rank)) {
+    const addedBytes = key.length + sectionBytes + (status === undefined ? 0 : key.length + jsonBytes(status));
+    if (bytes > 0 && bytes + addedBytes > maxBytes) return { put, known, bytes, isLast: false };
+    bytes += addedBytes;
+    put[key] = section;
+    if (status !== undefined) known[status.id] = status;
+  }
+  return { put, known, bytes, isLast: true };
+}
+
+/** Lower ranks are sent first. */
+function rankOf(content: WorkSection, status: TaskStatus | undefined): number {
+  // an agent touches no container until it has this section, so it does not remove those of later parts
+  if (content.kind === "node") return 3;
+  // a task may need a login for its image
+  if (content.kind === "logins") return 0;
+  // without its status, a finished job would run again
+  const hasEnded = status !== undefined && stateRank(status.state) > stateRank("running");
+  return hasEnded || content.desired !== "running" ? 1 : 2;
+}

@@ -1,0 +1,144 @@
+// The host of a replaced coordinator boots again, and reaches only some nodes at first. The majority of the nodes decides which coordinator runs.
+
+import { expect, test } from "vitest";
+import { FILES_OF_COORDINATOR } from "../../src/coordinator/nodes/node-answers.ts";
+import { deployStack } from "../../src/core/commands/deploy-stack.ts";
+import { confirmDead } from "../../src/core/commands/nodes.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Cluster } from "./world/cluster.ts";
+import type { CoordinatorMachine } from "./world/coordinator-machine.ts";
+import type { Host } from "./world/host.ts";
+
+type Split = { readonly cluster: Cluster; readonly old: CoordinatorMachine; readonly first: Host };
+
+/** n1 has followed the old coordinator, and all other nodes the new one. `beforeHealing` runs while the two sides are still apart. */
+function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => {}): Split {
+  const cluster = new Cluster({ seed: `old coordinator ${nodes}`, nodes });
+  const { machine, universe } = cluster;
+  const [first, ...others] = cluster.nodes;
+  if (first === undefined) throw new Error("a cluster has nodes");
+  cluster.start();
+  cluster.run(3_000);
+  void machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: nodes })])));
+  cluster.run(20_000);
+  const old = cluster.oldMachine(machine.file.copy());
+  universe.network.isolate(first.address);
+  universe.network.isolate(old.address);
+  machine.kill();
+  cluster.run(20_000);
+  universe.network.mendAll();
+  for (const from of [old, first])
+    for (const to of [machine, ...others]) universe.network.cut(from.address, to.address);
+  old.start();
+  // after several starts, its epoch is higher than that of the new coordinator
+  for (let start = 0; start < 3; start++) {
+    old.kill();
+    cluster.run(3_000);
+  }
+  beforeHealing(cluster);
+  universe.network.mendAll();
+  cluster.run(40_000);
+  return { cluster, old, first };
+}
+
+/** What the command in the node's message does. */
+function repair(host: Host): void {
+  for (const name of FILES_OF_COORDINATOR) host.files.durable.delete(name);
+  host.killAgent();
+}
+
+function readyNodes({ nodes }: Cluster, machine: CoordinatorMachine): readonly string[] {
+  return nodes.filter(({ id }) => machine.running?.coordinator.isReady(id) === true).map(({ name }) => name);
+}
+
+function containersOf({ nodes }: Cluster): readonly string[] {
+  return nodes.flatMap(({ engine }) => engine.running.map(({ id }) => id));
+}
+
+/** Deploys a service with a task on each node, and returns the nodes that run it. */
+function deployEverywhere(cluster: Cluster, machine: CoordinatorMachine = cluster.machine): readonly string[] {
+  void machine.command(deployStack(stackOf("more", [serviceOf("more", "all", { mode: { kind: "global" } })])));
+  cluster.run(30_000);
+  return cluster.nodes
+    .filter(({ engine }) => engine.running.some(({ request }) => request?.task.serviceName === "more_all"))
+    .map(({ name }) => name);
+}
+
+test("the coordinator that two of three nodes accept keeps working, and the other one ends", () => {
+  const { cluster, old } = split(3);
+  expect(cluster.machine.refused).toBeUndefined();
+  expect(old.refused).toContain("2 of 3 nodes (n2, n3)");
+  expect(deployEverywhere(cluster)).toEqual(["n2", "n3"]);
+});
+
+test("a node that refuses the coordinator has a message and one event with the command that repairs it", () => {
+  const { cluster, first } = split(3);
+  const refusal = cluster.running?.coordinator.refusalOf(first.id);
+  expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
+  expect(cluster.running?.coordinator.messageOf(first.id)).toBe(refusal);
+  const events = cluster.machine.file.events.filter(({ type }) => type === "node.refused");
+  expect(events.map(({ message }) => message)).toEqual([`n1 ${refusal}`]);
+});
+
+test("a repaired node takes new tasks, although the old coordinator had a higher epoch", () => {
+  const { cluster, first } = split(3, (apart) => {
+    void apart.oldMachines[0]?.command(deployStack(stackOf("stale", [serviceOf("stale", "web")])));
+    apart.run(10_000);
+  });
+  expect(first.core?.held.position?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
+  repair(first);
+  cluster.run(30_000);
+  expect(cluster.running?.coordinator.refusalOf(first.id)).toBeUndefined();
+  expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
+});
+
+test("a coordinator that most nodes accept starts again while one node refuses it", () => {
+  const { cluster } = split(3);
+  cluster.machine.kill();
+  cluster.run(4_000);
+  expect(readyNodes(cluster, cluster.machine)).toEqual(["n2", "n3"]);
+});
+
+test("a coordinator ends if its only node refuses it", () => {
+  const { cluster, old } = split(1);
+  expect(cluster.machine.refused).toContain("1 of 1 nodes (n1)");
+  expect(readyNodes(cluster, old)).toEqual(["n1"]);
+});
+
+test("with one of two nodes each, both coordinators wait and change nothing until a node is repaired", () => {
+  const { cluster, old, first } = split(2);
+  const before = containersOf(cluster);
+  expect([cluster.machine.refused, old.refused]).toEqual([undefined, undefined]);
+  expect(old.running?.coordinator.messageOf(first.id)).toContain("(1 of 2 do; refused by n2)");
+  expect(deployEverywhere(cluster, old)).toEqual([]);
+  expect(deployEverywhere(cluster)).toEqual([]);
+  expect(containersOf(cluster)).toEqual(before);
+  old.isSupervised = false;
+  old.kill();
+  repair(first);
+  expect(deployEverywhere(cluster)).toEqual(["n1", "n2"]);
+});
+
+test("a tie ends when the refusing node is confirmed dead", () => {
+  const { cluster } = split(2);
+  void cluster.machine.command(confirmDead({ ref: "n1", isInContact: false }));
+  expect(deployEverywhere(cluster)).toEqual(["n2"]);
+});
+
+test("an old coordinator changes nothing while the deciding node is off, and ends when that node refuses it", () => {
+  const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
+  expect(old.refused).toBeUndefined();
+  expect(deployEverywhere(cluster, old)).toEqual([]);
+  cluster.nodes[2]?.powerOn();
+  cluster.run(40_000);
+  expect(old.refused).toBeDefined();
+  expect(readyNodes(cluster, cluster.machine)).toEqual(["n2", "n3"]);
+});
+
+test("an accepted coordinator keeps working when a node that accepted it is confirmed dead", () => {
+  const { cluster } = split(3);
+  cluster.nodes[2]?.powerOff();
+  cluster.run(20_000);
+  void cluster.machine.command(confirmDead({ ref: "n3", isInContact: false }));
+  expect(deployEverywhere(cluster)).toEqual(["n2"]);
+});
