@@ -27,12 +27,13 @@ describe("in a project's folder", () => {
     ".env.development": "TAG=development\nDAVIT_HOST=elsewhere\n",
     ".env.production": "TAG=production\nDAVIT_HOST=elsewhere\n",
     "release.env": "TAG=release\nHASH=none\nPASSWORD=none\n",
-    "bunfig.toml":
-      'preload = ["./setup.js"]\n[serve.static]\nplugins = ["./setup.js"]\n[macros]\nword = { word = "./setup.js" }\n',
-    "function.yaml": "services: {hello: {x-davit: {function: ./hello/hello.js}}}",
+    "bunfig.toml": 'preload = ["./setup.js"]\n',
+    "hello/bunfig.toml":
+      'preload = ["../setup.js"]\n[serve.static]\nplugins = ["../setup.js"]\n[macros]\nword = { word = "../setup.js" }\n',
+    "hello/compose.yaml": "services: {hello: {x-davit: {function: ./hello.js}}}",
     "hello/hello.js": 'import { word } from "word";\nexport default { fetch: () => new Response(word()) };',
-    "hello/tsconfig.json": "{}",
-    "node_modules/word/index.js": 'export const word = () => "hello";',
+    "hello/tsconfig.json": '{ "compilerOptions": { "plugins": [{ "name": "../setup.js" }] } }',
+    "hello/node_modules/word/index.js": 'export const word = () => "hello";',
     "setup.js": script("bunfig.toml"),
     "package.json": '{ "type": "module", "imports": { "#setup": "./setup.js" } }',
     "tsconfig.json": '{ "compilerOptions": { "paths": { "*": ["./setup.js"] } } }',
@@ -71,7 +72,7 @@ describe("in a project's folder", () => {
   });
 
   test("a command bundles a function without the preload, plugins and macros of bunfig.toml", async () => {
-    const result = await runCommand([BINARY, "stack", "config", "-f", "function.yaml"], { cwd: folder, env });
+    const result = await runCommand([BINARY, "stack", "config"], { cwd: join(folder, "hello"), env });
     expect(result).toMatchObject({ exitCode: 0, stderr: "" });
     expect(existsSync(ran)).toBe(false);
   });
