@@ -3,9 +3,9 @@
 import { buildCommand } from "@stricli/core";
 import type { VolumeBackupView } from "../contract/backups.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, isConfirmed, JSON_FLAG, note, pause, say, sayJson } from "./context.ts";
+import { type CliContext, isConfirmed, JSON_FLAG, note, say, sayJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
-import { EXIT } from "./exit-codes.ts";
+import { waitForChange } from "./poll.ts";
 import { nodeNames, oneRef, volumeNames } from "./refs.ts";
 import { cut, renderTable } from "./render/table.ts";
 import { ago } from "./render/units.ts";
@@ -138,8 +138,6 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
   },
 });
 
-const LOOK_EVERY_MS = 300;
-
 /** Waits until the run that was asked for is over. Throws why it failed. False: it goes on without anybody waiting. */
 async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupView, flags: Waiting): Promise<boolean> {
   if (flags.detach) {
@@ -147,37 +145,23 @@ async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupVie
     return false;
   }
   const client = await context.client();
-  const interrupted = new AbortController();
-  const release = context.onInterrupt(() => interrupted.abort());
-  const untilMs = context.nowMs() + flags.timeout;
-  try {
-    let told = "";
-    for (;;) {
-      const { backup } = await client("GET /v1/volumes/{ref}", { ref });
-      if (backup?.run === undefined || backup.run.id !== asked.run?.id) {
-        const failure = backup?.failures?.find(({ kind, at }) => kind === asked.run?.kind && at >= asked.run.since);
-        if (failure === undefined) return true;
-        throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);
-      }
-      const { message = "" } = backup.run;
-      if (message !== told) note(context, `${ref}: waiting: ${message}`);
-      told = message;
-      if (context.nowMs() > untilMs)
-        throw new DavitError("timeout", `${backup.run.kind} of ${ref}: it is not over yet`, {
-          wayOut: `it continues in the background: davit volume inspect ${ref}`,
-        });
-      await pause(context, LOOK_EVERY_MS, interrupted.signal);
-      if (!interrupted.signal.aborted) continue;
-      note(
-        context,
-        `stopped waiting; this continues in the background\n  see its progress: davit volume inspect ${ref}`,
-      );
-      context.process.exitCode = EXIT.detached;
-      return false;
-    }
-  } finally {
-    release();
-  }
+  const isOver = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== asked.run?.id;
+  const backup = await waitForChange<VolumeBackupView>(context, {
+    read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
+    isDone: isOver,
+    describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
+    timeoutMs: flags.timeout,
+    what: "this",
+    progressCommand: `davit volume inspect ${ref}`,
+  });
+  if (backup === undefined) return false;
+  if (!isOver(backup))
+    throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it is not over yet`, {
+      wayOut: `it continues in the background: davit volume inspect ${ref}`,
+    });
+  const failure = backup.failures?.find(({ kind, at }) => kind === asked.run?.kind && at >= asked.run.since);
+  if (failure !== undefined) throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);
+  return true;
 }
 
 /** For a table: how old the last backup is, and what is wrong. */

@@ -3,8 +3,8 @@
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, note, pause, say } from "./context.ts";
-import { EXIT } from "./exit-codes.ts";
+import { type CliContext, note, say } from "./context.ts";
+import { isDetached, waitForChange } from "./poll.ts";
 import { nodeNames, oneRef, volumeNames } from "./refs.ts";
 import { WAIT_FLAGS, waitUnlessDetached } from "./wait.ts";
 
@@ -137,8 +137,6 @@ export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliConte
   },
 });
 
-const LOOK_EVERY_MS = 300;
-
 /** Says what happens meanwhile, then waits for the services. False if it does not wait to the end: Ctrl-C ends only the waiting. */
 export async function untilArrived(
   context: CliContext,
@@ -150,33 +148,21 @@ export async function untilArrived(
     return false;
   }
   const client = await context.client();
-  const interrupted = new AbortController();
-  const release = context.onInterrupt(() => interrupted.abort());
-  try {
-    let told = "";
-    for (;;) {
-      const volume = await client("GET /v1/volumes/{ref}", { ref: id });
-      if (volume.transfer === undefined) break;
-      const line = describe(volume);
-      if (line !== told) note(context, line);
-      told = line;
-      await pause(context, LOOK_EVERY_MS, interrupted.signal);
-      if (!interrupted.signal.aborted) continue;
-      note(
-        context,
-        `stopped waiting; this continues in the background\n  see its progress: davit volume inspect ${name}`,
-      );
-      context.process.exitCode = EXIT.detached;
-      return false;
-    }
-  } finally {
-    release();
-  }
+  const arrived = await waitForChange(context, {
+    read: () => client("GET /v1/volumes/{ref}", { ref: id }),
+    isDone: ({ transfer }) => transfer === undefined,
+    describe,
+    // the transfer takes as long as the data needs; --timeout is for the services
+    timeoutMs: Infinity,
+    what: "this",
+    progressCommand: `davit volume inspect ${name}`,
+  });
+  if (arrived === undefined) return false;
   await sayOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const users = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
   await waitUnlessDetached(context, users, { ...flags, waitMonitor: false });
-  return context.process.exitCode !== EXIT.detached;
+  return !isDetached(context);
 }
 
 function describe({ name, services = [], transfer }: VolumeView): string {

@@ -11,10 +11,10 @@ import {
   isConfirmed,
   JSON_FLAG,
   note,
-  pause,
   say,
   sayJson,
 } from "./context.ts";
+import { waitForChange } from "./poll.ts";
 import { manyRefs, oneRef, volumeNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { ago, bytes } from "./render/units.ts";
@@ -205,8 +205,6 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   },
 });
 
-const LOOK_EVERY_MS = 300;
-
 /** A line for each node that has such data. */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
   return deletions.flatMap(({ volume, isKept, nodes }) =>
@@ -225,16 +223,14 @@ export async function awaitDeletions(
   timeoutMs: number,
 ): Promise<void> {
   const client = await context.client();
-  const untilMs = context.nowMs() + timeoutMs;
-  for (;;) {
-    const left = (await listIfKnown(client("GET /v1/volume-deletions"))).filter(isMeant);
-    const isUnderWay = left.some(({ nodes }) => nodes.some(({ message }) => message === ""));
-    if (!isUnderWay || context.nowMs() >= untilMs) {
-      for (const line of renderDeletions(left)) note(context, line);
-      return;
-    }
-    await pause(context, LOOK_EVERY_MS);
-  }
+  const left = await waitForChange<readonly VolumeDeletionView[]>(context, {
+    read: async () => (await listIfKnown(client("GET /v1/volume-deletions"))).filter(isMeant),
+    isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
+    timeoutMs,
+    what: "the deletion",
+    progressCommand: "davit volume ls",
+  });
+  for (const line of renderDeletions(left ?? [])) note(context, line);
 }
 
 /** davit volume promote VOLUME: its services continue from the second copy. */

@@ -2,10 +2,10 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, note, pause } from "./context.ts";
 import { parseDuration } from "./durations.ts";
-import { EXIT } from "./exit-codes.ts";
+import { Outage, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { duration } from "./render/units.ts";
 
@@ -13,8 +13,6 @@ import { duration } from "./render/units.ts";
 export type Awaited = { readonly id: string; readonly name: string };
 export type WaitOptions = { readonly timeoutMs: number; readonly waitMonitor: boolean };
 
-/** How long a command goes on trying when the coordinator does not answer while it waits: a restart of it takes seconds. */
-const RECONNECT_FOR_MS = 60_000;
 const RECONNECT_EVERY_MS = 1_000;
 /** Failed tasks that an error describes: they mostly fail alike. */
 const MAX_DESCRIBED = 5;
@@ -77,25 +75,20 @@ async function follow(
 ): Promise<void> {
   const printer = new ProgressPrinter(context);
   const ids = services.map(({ id }) => id);
-  let brokenSinceMs: number | undefined;
+  const outage = new Outage(context, (line) => printer.note(line));
   while (!signal.aborted) {
     try {
       const client = await context.client();
       for await (const heard of client.progress(ids, { waitMonitor: options.waitMonitor }, signal)) {
         const progress = heard.map((view) => named(view, services));
-        if (brokenSinceMs !== undefined) printer.note("the coordinator answers again");
-        brokenSinceMs = undefined;
+        outage.end();
         seen(progress);
         printer.show(progress);
       }
       return;
     } catch (error) {
-      const isPassing = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
-      if (signal.aborted || !isPassing) throw error;
-      if (brokenSinceMs === undefined)
-        printer.note(`${reasonOf(error)}; trying again for ${duration(RECONNECT_FOR_MS)}`);
-      brokenSinceMs ??= context.nowMs();
-      if (context.nowMs() - brokenSinceMs >= RECONNECT_FOR_MS) throw error;
+      if (signal.aborted) throw error;
+      outage.tolerate(error);
     }
     await pause(context, RECONNECT_EVERY_MS, signal);
   }
@@ -108,9 +101,7 @@ function named(view: ProgressView, services: readonly Awaited[]): ProgressView {
 
 function detached(context: CliContext, last: readonly ProgressView[]): void {
   const names = last.filter((service) => !service.done).map((service) => service.service);
-  note(context, "stopped waiting; the change continues in the background");
-  note(context, `  see its progress: davit service ps ${names.join(" ")}`.trimEnd());
-  context.process.exitCode = EXIT.detached;
+  reportDetached(context, { what: "the change", progressCommand: ["davit service ps", ...names].join(" ") });
 }
 
 function timedOut({ timeoutMs }: WaitOptions, last: readonly ProgressView[]): DavitError {

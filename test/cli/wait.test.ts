@@ -150,6 +150,24 @@ describe("waiting for a change", () => {
     expect(cli.stderr).not.toContain("data on up");
   });
 
+  test("Ctrl-C while a removed stack's data is deleted ends the waiting, and removes no further stack", async () => {
+    const { backend, cli, client } = await web();
+    await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
+    const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;
+    backend.model.state.volumeDeletion.set("shop_data", { id: "shop_data", stack: "shop", copies, askedAtMs: 0 });
+    const startMs = cli.nowMs;
+    const done = cli.run("stack", "rm", "shop", "blog", "--volumes");
+    await until(() => cli.stderr.includes("removing"));
+    backend.run(30_000);
+    // the clock of the command moves when it pauses between two polls
+    await until(() => cli.nowMs > startMs);
+    cli.interrupt();
+    expect(await done).toBe(130);
+    expect(cli.stderr).toContain("the deletion continues in the background");
+    expect(cli.stderr).toContain("not removed: blog");
+    expect((await client("GET /v1/stacks")).map(({ name }) => name)).toEqual(["blog"]);
+  });
+
   test("--detach returns at once", async () => {
     const { cli } = await web();
     expect(await cli.run("service", "update", "shop_web", "--force", "--detach")).toBe(0);
@@ -194,6 +212,37 @@ describe("a coordinator that goes away meanwhile", () => {
     expect(cli.stderr.match(/trying again for 60 s/g)).toHaveLength(1);
     expect(cli.stderr.match(/the coordinator answers again/g)).toHaveLength(1);
     expect(cli.stderr).toContain("web: converged");
+  });
+
+  /** Drains an empty node, while the first requests for its tasks fail. */
+  async function drainWith(
+    failures: number,
+    ...flags: string[]
+  ): Promise<{ readonly code: number; readonly cli: Harness }> {
+    const { backend, client } = await web();
+    const node = backend.model.node("empty");
+    const isDraining = (): boolean => backend.model.state.node.get(node)?.availability === "drain";
+    let left = failures;
+    const ask: Ask = (route, ...rest) =>
+      route === "GET /v1/nodes/{ref}/tasks" && isDraining() && left-- > 0
+        ? Promise.reject(broken)
+        : client(route, ...rest);
+    const cli = new Harness({ client: Object.assign(ask, client) });
+    return { code: await cli.run("node", "drain", "empty", ...flags), cli };
+  }
+
+  test("is retried by a command that polls", async () => {
+    const { code, cli } = await drainWith(3);
+    expect([code, cli.stdout]).toEqual([0, "empty is empty\n"]);
+    expect(cli.stderr).toBe(`${broken.message}; trying again for 60 s\nthe coordinator answers again\n`);
+  });
+
+  test.each([
+    ["5m", 60_000],
+    ["3s", 3_000],
+  ])("ends a command that polls with --timeout %s after %i ms", async (timeout, waitedMs) => {
+    const { code, cli } = await drainWith(Infinity, "--timeout", timeout);
+    expect([code, cli.nowMs - new Harness().nowMs]).toEqual([5, waitedMs]);
   });
 
   test("ends the command with 5 when it stays away", async () => {

@@ -4,15 +4,14 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { TaskView } from "../../contract/tasks.ts";
-import { agrees, type CliContext, note, pause, say } from "../context.ts";
-import { EXIT } from "../exit-codes.ts";
+import { agrees, type CliContext, note, say } from "../context.ts";
 import { parseDuration } from "../durations.ts";
+import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { untilArrived } from "../volume-data.ts";
 import { WAIT_FLAGS, type WaitFlags } from "../wait.ts";
 import { boundVolumes, placesOf } from "./bound-volumes.ts";
 
-const LOOK_EVERY_MS = 300;
 const MAX_NAMES = 8;
 
 type Flags = Omit<WaitFlags, "waitMonitor"> & {
@@ -59,15 +58,7 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
   const until = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...until } });
   if (flags.detach) return say(this, `${node.name} is draining`);
-  const interrupted = new AbortController();
-  const release = this.onInterrupt(() => interrupted.abort());
-  try {
-    if (await isEmptied(this, node, flags.timeout, interrupted.signal)) return say(this, `${node.name} is empty`);
-    note(this, `the drain continues in the background\n  to see its progress: davit ps --node ${node.name}`);
-    this.process.exitCode = EXIT.detached;
-  } finally {
-    release();
-  }
+  await untilDrained(this, node, flags.timeout);
 }
 
 /** One after the other, so that few services stop at a time. False when the user does not want to wait. Throws `conflict` if one stays and nobody can be asked. */
@@ -110,39 +101,34 @@ async function isAgreed(context: CliContext, ref: string, yes: boolean): Promise
   return yes || !context.canAsk || (await agrees(context, `Drain ${name}?`));
 }
 
-/** False when interrupted; throws `timeout`. */
-async function isEmptied(
-  context: CliContext,
-  node: NodeView,
-  timeoutMs: number,
-  signal: AbortSignal,
-): Promise<boolean> {
+/** Waits until the tasks have left the node, and says the result. Throws `timeout`. */
+async function untilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<void> {
   const client = await context.client();
-  const untilMs = context.nowMs() + timeoutMs;
-  let said = "";
   const seen = new Set<string>();
-  while (!signal.aborted) {
-    const left = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isStillThere);
-    if (left.length === 0) {
-      tellHomeless(
-        context,
-        (await client("GET /v1/tasks")).filter(({ name }) => seen.has(name)),
-      );
-      return true;
-    }
-    for (const task of left) seen.add(task.name);
-    const line = renderLeft(node.name, left);
-    if (context.nowMs() >= untilMs) {
-      throw new DavitError("timeout", `drain ${line}`, {
-        details: left.filter((task) => task.reason !== "").map((task) => ({ where: task.name, message: task.reason })),
-        wayOut: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
-      });
-    }
-    if (line !== said) note(context, line);
-    said = line;
-    await pause(context, LOOK_EVERY_MS, signal);
-  }
-  return false;
+  const last = await waitForChange(context, {
+    read: async () => {
+      const left = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isStillThere);
+      for (const task of left) seen.add(task.name);
+      return { left, isDrained: left.length === 0 };
+    },
+    isDone: ({ isDrained }) => isDrained,
+    describe: ({ left }) => renderLeft(node.name, left),
+    timeoutMs,
+    what: "the drain",
+    progressCommand: `davit ps --node ${node.name}`,
+  });
+  if (last === undefined) return;
+  const { left, isDrained } = last;
+  if (!isDrained)
+    throw new DavitError("timeout", `drain ${renderLeft(node.name, left)}`, {
+      details: left.filter((task) => task.reason !== "").map((task) => ({ where: task.name, message: task.reason })),
+      wayOut: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
+    });
+  tellHomeless(
+    context,
+    (await client("GET /v1/tasks")).filter(({ name }) => seen.has(name)),
+  );
+  say(context, `${node.name} is empty`);
 }
 
 /** What ran there and fits nowhere else, by name. */

@@ -4,7 +4,7 @@ import { buildCommand } from "@stricli/core";
 import { listIfKnown } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import { agrees, type CliContext, note, say } from "../context.ts";
-import { EXIT } from "../exit-codes.ts";
+import { reportDetached } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { boundVolumes, placesOf } from "./bound-volumes.ts";
 
@@ -46,9 +46,7 @@ async function remove(this: CliContext, { yes, ...options }: Flags, ref: string)
     );
   } catch (error) {
     if (!interrupted.signal.aborted) throw error;
-    note(this, `the removal of ${name} continues in the background\n  to see its progress: davit node ls`);
-    this.process.exitCode = EXIT.detached;
-    return;
+    return reportDetached(this, { what: `the removal of ${name}`, progressCommand: "davit node ls" });
   } finally {
     release();
   }

@@ -12,6 +12,7 @@ import { checkKnowsFunctions } from "../function/find.ts";
 import { manyRefs, oneRef, stackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { sayTasks } from "../render/tasks.ts";
+import { isDetached } from "../poll.ts";
 import { awaitDeletions } from "../volume.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { atLines } from "./at-lines.ts";
@@ -168,13 +169,14 @@ const stackRm = buildCommand<RmFlags, string[], CliContext>({
   },
   async func(flags, ...stacks) {
     const client = await this.client();
-    for (const stack of stacks) {
+    for (const [at, stack] of stacks.entries()) {
+      if (isDetached(this)) return note(this, `not removed: ${stacks.slice(at).join(", ")}`);
       const services = await client("GET /v1/services", { stack });
       const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
       say(this, renderPlan(plan));
       for (const warning of plan.warnings) note(this, warning);
       await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });
-      if (flags.volumes && !flags.detach)
+      if (flags.volumes && !flags.detach && !isDetached(this))
         await awaitDeletions(this, (deletion) => deletion.stack === stack, flags.timeout);
     }
   },

@@ -5,14 +5,14 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
-import { type CliContext, pause, say } from "../context.ts";
+import { type CliContext, say } from "../context.ts";
+import { poll } from "../poll.ts";
 import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT = `/etc/systemd/system/${UNIT_NAME}`;
 const PACKAGED_UNIT = `/usr/lib/systemd/system/${UNIT_NAME}`;
 /** Even with a large database, a coordinator answers within two seconds or so. */
 const READY_WITHIN_MS = 15_000;
-const LOOK_EVERY_MS = 200;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
 
@@ -60,20 +60,20 @@ export function systemctl(...words: string[]): void {
 
 export async function waitUntilReady(context: CliContext, dataDir: string): Promise<void> {
   const client = await connectTo({ kind: "socket", path: `${dataDir}/davit.sock` }, context.env);
-  const untilMs = context.nowMs() + READY_WITHIN_MS;
-  for (;;) {
-    try {
-      await client("GET /v1/health");
-      return;
-    } catch (error) {
-      if (context.nowMs() > untilMs)
-        throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(error)}`, {
-          wayOut: "see its log: journalctl -u davit",
-          cause: error,
-        });
-    }
-    await pause(context, LOOK_EVERY_MS);
-  }
+  const failure = await poll(context, {
+    read: () =>
+      client("GET /v1/health").then(
+        () => undefined,
+        (error: unknown) => ({ error }),
+      ),
+    isDone: (failed) => failed === undefined,
+    timeoutMs: READY_WITHIN_MS,
+  });
+  if (failure !== undefined)
+    throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(failure.error)}`, {
+      wayOut: "see its log: journalctl -u davit",
+      cause: failure.error,
+    });
 }
 
 /** Empty if there is no such file. */

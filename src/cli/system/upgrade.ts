@@ -9,7 +9,8 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { unknownToAgent } from "../../core/protocol/unknown-to-agent.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { type CliContext, isConfirmed, note, pause, say } from "../context.ts";
+import { type CliContext, isConfirmed, note, say } from "../context.ts";
+import { poll } from "../poll.ts";
 import { renderTable } from "../render/table.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
@@ -38,7 +39,6 @@ const ANSWER_MS = 15_000;
 const NODES_BACK_MS = 60_000;
 /** A node that is silent for longer and still not lost is probably disconnected together with others. */
 const SILENT_MS = 15_000;
-const LOOK_EVERY_MS = 200;
 const CONTINUE = "then run the same command again to continue. davit upgrade --back returns to the previous version";
 
 type Flags = LoginFlags & {
@@ -290,52 +290,47 @@ async function findTargets(
 /** Waits until each node is either ready or lost. After a start of the coordinator or an agent, a node can be neither for a moment. */
 async function settledNodes(context: CliContext): Promise<readonly NodeView[]> {
   const client = await context.client();
-  const untilMs = context.nowMs() + SILENT_MS;
-  for (;;) {
-    const nodes = await client("GET /v1/nodes");
-    if (context.nowMs() > untilMs || nodes.every(({ presence }) => presence !== "silent")) return nodes;
-    await pause(context, LOOK_EVERY_MS);
-  }
+  return await poll(context, {
+    read: () => client("GET /v1/nodes"),
+    isDone: (nodes) => nodes.every(({ presence }) => presence !== "silent"),
+    timeoutMs: SILENT_MS,
+  });
 }
 
 /** No nodes if the coordinator is a service and does not answer, because another version may be what repairs it. */
 async function nodesNow(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
-  const untilMs = context.nowMs() + ANSWER_MS;
-  for (;;) {
-    try {
-      return await settledNodes(context);
-    } catch (error) {
-      if (unit === "") throw error;
-      if (context.nowMs() > untilMs) {
-        note(context, `the coordinator does not answer (${reasonOf(error)}); davit replaces it anyway`);
-        return [];
-      }
-    }
-    await pause(context, LOOK_EVERY_MS);
-  }
+  if (unit === "") return await settledNodes(context);
+  const nodesOrReason = await poll(context, {
+    read: () => settledNodes(context).catch(reasonOf),
+    isDone: (answer) => typeof answer !== "string",
+    timeoutMs: ANSWER_MS,
+  });
+  if (typeof nodesOrReason !== "string") return nodesOrReason;
+  note(context, `the coordinator does not answer (${nodesOrReason}); davit replaces it anyway`);
+  return [];
 }
 
 /** Waits until the coordinator answers, and all nodes that were ready before are ready again. */
 async function untilBack(context: CliContext, before: readonly NodeView[]): Promise<void> {
   const client = await context.client();
   const wanted = before.filter(({ presence }) => presence === "ready").map(({ name }) => name);
-  const untilMs = context.nowMs() + NODES_BACK_MS;
-  for (;;) {
-    const missing = await client("GET /v1/nodes").then(
-      (nodes) => nodes.filter(({ name, presence }) => wanted.includes(name) && presence !== "ready"),
-      reasonOf,
-    );
-    if (missing.length === 0) return;
-    if (context.nowMs() > untilMs)
-      throw new DavitError(
-        "timeout",
-        typeof missing === "string"
-          ? `the coordinator does not answer after the upgrade: ${missing}`
-          : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
-        { wayOut: `see journalctl -u davit on the coordinator's machine; ${CONTINUE}` },
-      );
-    await pause(context, LOOK_EVERY_MS);
-  }
+  const missing = await poll(context, {
+    read: () =>
+      client("GET /v1/nodes").then(
+        (nodes) => nodes.filter(({ name, presence }) => wanted.includes(name) && presence !== "ready"),
+        reasonOf,
+      ),
+    isDone: ({ length }) => length === 0,
+    timeoutMs: NODES_BACK_MS,
+  });
+  if (missing.length === 0) return;
+  throw new DavitError(
+    "timeout",
+    typeof missing === "string"
+      ? `the coordinator does not answer after the upgrade: ${missing}`
+      : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
+    { wayOut: `see journalctl -u davit on the coordinator's machine; ${CONTINUE}` },
+  );
 }
 
 const COORDINATOR_WORDS: Readonly<Record<CoordinatorStep | "package", string>> = {
