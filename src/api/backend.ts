@@ -125,7 +125,10 @@ export interface Backend {
   /** Deletes what was received and is not wanted. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
   /** The backups of a volume, oldest first, as a node reads them from their repository. */
-  volumeSnapshots(volume: Volume, through: NodeId): Promise<readonly { readonly id: string; readonly atMs: number }[]>;
+  volumeSnapshots(
+    volume: Volume,
+    through: NodeId,
+  ): Promise<readonly { readonly id: string; readonly atMs: number; readonly isIncomplete?: true }[]>;
   /** What nodes, services and tasks use. */
   readonly usage: Usage;
   /** What a node's ingress has counted of each service. Rejects when the node does not answer within seconds. */

@@ -65,7 +65,7 @@ export function volumeBackupHandlers(parts: Parts): Handlers<typeof contract> {
         throw new DavitError("unavailable", `list the backups of ${volume.name}: no node answers`, {
           wayOut: "see davit node ls",
         });
-      return (await backend.volumeSnapshots(volume, node.id)).map(({ id, atMs }) => ({ id, at: iso(atMs) }));
+      return (await backend.volumeSnapshots(volume, node.id)).map(({ atMs, ...rest }) => ({ ...rest, at: iso(atMs) }));
     },
   };
 }

@@ -133,7 +133,12 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
     if (json) return sayJson(this, rows);
     if (rows.length === 0) return say(this, "there are no backups yet: make one with davit volume backup VOLUME");
     const now = this.nowMs();
-    const shown = rows.map(({ volume, id, at }) => [volume, id, at.replace(/\.\d+Z$/, "Z"), `${ago(at, now)} ago`]);
+    const shown = rows.map(({ volume, id, at, isIncomplete }) => [
+      volume,
+      id,
+      at.replace(/\.\d+Z$/, "Z"),
+      `${ago(at, now)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
+    ]);
     say(this, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], shown));
   },
 });

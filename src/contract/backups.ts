@@ -39,7 +39,14 @@ export const volumeBackupSchema = z
 /** The backups of a volume as the API shows them. */
 export type VolumeBackupView = Of<typeof volumeBackupSchema>;
 
-const snapshotSchema = z.object({ id: text, at: time }).openapi("VolumeSnapshot");
+const snapshotSchema = z
+  .object({
+    id: text,
+    at: time,
+    /** It is from a failed backup, and lacks files that could not be read. */
+    isIncomplete: optional(z.literal(true)),
+  })
+  .openapi("VolumeSnapshot");
 export type SnapshotView = Of<typeof snapshotSchema>;
 
 const onNode = z.exactOptional(short.openapi({ description: "the node that reads them; default: the volume's own" }));

@@ -5,7 +5,7 @@
 import { SSH_KEY_VARIABLE } from "../core/model/volume-backup.ts";
 import { RUNTIME_DIR, STATE_DIR } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
-import { volumeScript } from "./volume-scripts.ts";
+import { CHECKED, volumeScript } from "./volume-scripts.ts";
 
 /** How restic reaches a repository from a host. */
 export type ResticPlace = {
@@ -113,8 +113,6 @@ export type BackupOptions = ContainerCommands & {
   readonly volume: string;
   /** Makes the repository in this format unless it is there. Absent: it must be there. */
   readonly newFormat?: number | undefined;
-  /** How many backups are kept, as options of restic's "forget"; empty: all. */
-  readonly keep: readonly string[];
 };
 
 /**
@@ -133,13 +131,12 @@ if [ -n "$container" ] && [ -n "$before" ]; then
   eval "docker exec $container $before" >"$work/said" 2>&1 || { echo "the command before the backup failed: $(tail -n 2 "$work/said")" >&2; exit 1; }
 fi`;
 
-/** Backs up a volume, then removes old backups. */
+/** Backs up a volume. The result has a line with restic's exit code and the start in seconds, a line with its summary, and then its errors. */
 export function backupArgv(place: ResticPlace, options: BackupOptions): readonly string[] {
-  const { volume, newFormat, service = "", before = [], after = [], keep } = options;
+  const { volume, newFormat, service = "", before = [], after = [] } = options;
   return resticScript(
     place,
     `volume=$1 format=$2 service=$3 before=$4 after=$5
-shift 5
 path=$(place "$volume")
 cd "\${path%/*}"
 if [ -n "$format" ]; then
@@ -148,29 +145,46 @@ if [ -n "$format" ]; then
   restic_here init $version >/dev/null 2>"$work/said" || grep -qE 'already (exists|initialized)' "$work/said" || tell
 fi
 ${AROUND}
-code=0
+code=0 started=$(date +%s.%N)
 run backup --json --host "$label" "\${path##*/}" >"$work/out" || code=$?
-# 3: files could not be read. That some vanish is normal while programs run
-if [ $code = 3 ] && ! grep '"error"' "$work/said" | grep -qvE '"Err":2[,}]|no such file'; then code=0; fi
-[ $code = 0 ] || tell
+# 3: there is a snapshot, but it lacks files
+[ $code = 0 ] || [ $code = 3 ] || tell
 if [ -n "$container" ] && [ -n "$after" ]; then
   systemctl stop "$unit" 2>/dev/null || true
   [ "$(cat "$work/after.code" 2>/dev/null)" = 0 ] || { echo "the command after the backup failed: $(tail -n 2 "$work/after.said")" >&2; exit 1; }
 fi
-grep '"summary"' "$work/out" | tail -n 1 >"$result.new"
-if [ $# -gt 0 ]; then
-  # freeing space takes long: once a week is enough
-  prune=--prune
-  [ -z "$(find "$work/pruned" -mtime -7 2>/dev/null)" ] || prune=
-  if run forget --host "$label" --group-by host $prune "$@" >/dev/null; then [ -z "$prune" ] || touch "$work/pruned"
-  else (tell) 2>>"$result.new" || true; fi
-fi
+{ echo "$code $started"; grep '"message_type":"summary"' "$work/out" | tail -n 1; cat "$work/said"; } >"$result.new"
 mv "$result.new" "$result"`,
     volume,
     newFormat === undefined ? "" : String(newFormat),
     service,
     quoteArgv(before),
     quoteArgv(after),
+  );
+}
+
+/** Reads paths from restic's errors. Prints a line for each: its times of birth and change, or an error. */
+export function fileTimesArgv(volume: string): readonly string[] {
+  return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
+}
+
+/** The tag of a snapshot that lacks files which could not be read. */
+export const INCOMPLETE = "davit-incomplete";
+
+export function markIncompleteArgv(place: ResticPlace, snapshot: string): readonly string[] {
+  return resticScript(place, `run tag --add ${INCOMPLETE} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
+}
+
+/** Removes old backups. `keep`: options of restic's "forget". Incomplete snapshots are counted apart, so that they push out no complete one. */
+export function forgetBackupsArgv(place: ResticPlace, keep: readonly string[]): readonly string[] {
+  return resticScript(
+    place,
+    `# freeing space takes long: once a week is enough
+prune=--prune
+[ -z "$(find "$work/pruned" -mtime -7 2>/dev/null)" ] || prune=
+run forget --host "$label" --group-by host,tags $prune "$@" >/dev/null || tell
+[ -z "$prune" ] || touch "$work/pruned"
+: >"$result"`,
     ...keep,
   );
 }
@@ -194,12 +208,12 @@ export type RestoreOptions = {
   readonly bytes: number;
 };
 
-const UNPACK = `into=$1 cluster=$2 snapshot=$3 needed=$4
+const unpack = (options: string): string => `into=$1 cluster=$2 snapshot=$3 needed=$4
 trap 'rm -f "$key" "$work/running"; is_kept || docker volume rm "$into" >/dev/null 2>&1' EXIT
 docker volume rm "$into" >/dev/null 2>&1 || true
 path=$(open "$into" "$cluster")
 ${CHECK_ROOM}
-run restore "$snapshot" --host "$label" --target "\${path%/*}" >/dev/null || tell`;
+run restore "$snapshot" ${options} --host "$label" --target "\${path%/*}" >/dev/null || tell`;
 
 /** Unpacks a backup beside its volume. What is not whole does not stay: it may have filled the disk. */
 export function restoreArgv(
@@ -209,7 +223,7 @@ export function restoreArgv(
   return resticScript(
     place,
     `is_kept() { [ -e "$result" ]; }
-${UNPACK}
+${unpack("")}
 sync -f "$path"
 : >"$result"`,
     into,
@@ -219,27 +233,43 @@ sync -f "$path"
   );
 }
 
-/**
- * Unpacks the newest backup, compares it with its volume, and deletes it. Files that have the time of the volume's must have their content;
- * others have changed since.
- */
-export function verifyBackupArgv(place: ResticPlace, volume: string, options: RestoreOptions): readonly string[] {
-  const { into, clusterId, snapshot, bytes } = options;
+/** Both take tests of find. They print "CHECKSUM  ./PATH" and "TYPE SIZE ./PATH". */
+const RECORDS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
+sizes() { find . -ignore_readdir_race -mindepth 1 ! -type s "$@" \\( -type d -printf 'd - %p\\0' -o -printf '%y %s %p\\0' \\); }`;
+
+export type TrialOptions = RestoreOptions & {
+  readonly volume: string;
+  /** Files that changed after this time are not compared. */
+  readonly unchangedSinceMs: number;
+};
+
+/** Unpacks a backup, lists it and its volume, and deletes it. The result has a record "FILES BYTES", and then the lists for `differencesOf`. */
+export function verifyBackupArgv(place: ResticPlace, options: TrialOptions): readonly string[] {
+  const { into, clusterId, snapshot, bytes, volume, unchangedSinceMs } = options;
   return resticScript(
     place,
     `is_kept() { false; }
-${UNPACK}
-volume=$(place "$5")
+${unpack("--verify")}
+${CHECKED}${RECORDS}
+cd "$path"
+{ sums; sizes; } | sort -z >"$work/restored"
+volume=$(place "$5") last=no
 sync -f "$volume"
-tar -c --format=posix -C "$path" . | { tar -d -C "$volume" 2>/dev/null || true; } >"$work/differences"
-broken=$(awk '/: Mod time differs$/ { sub(/: Mod time differs$/, ""); changed[$0] = 1 } /: Contents differ$/ { sub(/: Contents differ$/, ""); if (!changed[$0]) print }' "$work/differences")
-if [ -n "$broken" ]; then echo "the backup differs from the volume in files that have not changed since: $(printf %s "$broken" | head -n 3 | tr '\\n' ' ')" >&2; exit 1; fi
-printf '{"files":%s,"bytes":%s}\\n' "$(find "$path" -type f | wc -l)" "$(du -s -B1 "$path" | cut -f1)" >"$result"`,
+cd "$volume"
+checked /dev/null sums ! -newerct "@$6" >"$work/sums"
+checked /dev/null sizes ! -newerct "@$6" >"$work/sizes"
+sort -z -o "$work/unchanged" "$work/sums" "$work/sizes"
+{ printf '%s %s\\0' "$(find "$path" -type f -printf . | wc -c)" "$(du -s -B1 "$path" | cut -f1)"
+  for columns in -23 -13; do comm -z $columns "$work/unchanged" "$work/restored"; printf '\\0'; done
+  cat "$work/sizes"; printf '\\0'
+} >"$result"
+rm "$work"/{restored,sums,sizes,unchanged}`,
     into,
     clusterId,
     snapshot,
     String(bytes),
     volume,
+    (unchangedSinceMs / 1_000).toFixed(3),
   );
 }
 

@@ -1,8 +1,9 @@
 // Runs restic on nodes for the backups of volumes. For a repository on another node, restic is connected with an SFTP server there.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
+import { textOf } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
 import {
@@ -10,6 +11,10 @@ import {
   type BackupOptions,
   connectThroughScript,
   connectToServer,
+  fileTimesArgv,
+  forgetBackupsArgv,
+  INCOMPLETE,
+  markIncompleteArgv,
   restoreArgv,
   type ResticPlace,
   resultFile,
@@ -19,6 +24,8 @@ import {
 } from "../../ssh/restic-scripts.ts";
 import { incomingName } from "../../ssh/volume-scripts.ts";
 import { drain } from "../agent-client/host-stream.ts";
+import { describeFileError, type FileError, fileErrorOf, hasVanished } from "./restic-errors.ts";
+import { differencesOf } from "./trial-restore.ts";
 import type { VolumeHostsInput } from "./volume-hosts.ts";
 
 /** A volume on a node, and where its backups are. */
@@ -32,7 +39,17 @@ export type BackupPlace = {
   readonly secrets: Readonly<Record<string, string>>;
 };
 
-export type Snapshot = { readonly id: string; readonly atMs: number };
+export type Snapshot = {
+  readonly id: string;
+  readonly atMs: number;
+  /** It is from a failed backup, and lacks files that could not be read. */
+  readonly isIncomplete?: true;
+};
+
+type BackupRequest = Omit<BackupOptions, "volume"> & {
+  /** How many backups are kept, as options of restic's "forget"; empty: all. */
+  readonly keep: readonly string[];
+};
 
 export type BackupOutcome = {
   readonly snapshot: string;
@@ -46,7 +63,8 @@ export type BackupOutcome = {
 export type VerifyOutcome = { readonly files: number; readonly bytes: number };
 
 export type ResticHosts = {
-  readonly backUp: (place: BackupPlace, options: Omit<BackupOptions, "volume">) => Promise<BackupOutcome>;
+  /** Rejects if a file could not be read. Old backups are removed only after a success. */
+  readonly backUp: (place: BackupPlace, options: BackupRequest) => Promise<BackupOutcome>;
   /** The format of a repository that all these nodes can read. */
   readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
   readonly snapshots: (place: BackupPlace) => Promise<readonly Snapshot[]>;
@@ -59,12 +77,20 @@ export type ResticHosts = {
 /** Results of more calls than that are never there at once. */
 const MAX_CALLS = 100;
 
-export function createResticHosts({ clusterId, shell, stream, pipe }: VolumeHostsInput): ResticHosts {
+/** The kernel stamps files with a clock that can be a tick behind. */
+const CLOCK_TICK_MS = 20;
+/** An error names so many files. */
+const NAMED_FILES = 3;
+
+/** Runs a script. Its result can be large, so it is a stream; read it to its end, which deletes it. */
+type Run = (place: BackupPlace, argvOf: (where: ResticPlace) => readonly string[]) => AsyncGenerator<Uint8Array>;
+type Runner = Pick<VolumeHostsInput, "clusterId" | "stream"> & { readonly run: Run };
+
+function createRun({ shell, stream, pipe }: VolumeHostsInput): Run {
   let calls = 0;
-  const run = async (place: BackupPlace, argvOf: (where: ResticPlace) => readonly string[]): Promise<string> => {
+  return async function* (place, argvOf) {
     const { node, volume } = place;
-    const host = shell(node);
-    await installRestic(host);
+    await installRestic(shell(node));
     calls = (calls + 1) % MAX_CALLS;
     const result = resultFile(volume.id, calls);
     const argv = argvOf({ ...resticPlace(place), result });
@@ -73,17 +99,16 @@ export function createResticHosts({ clusterId, shell, stream, pipe }: VolumeHost
     if (place.repository.kind === "node" && other !== undefined && other.id !== node.id)
       await pipe({ node, argv, head }, { node: other, argv: sftpServerArgv() });
     else await drain(stream(node, argv, [head]));
-    const { exitCode, stdout, stderr } = await host.exec(["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result], {
-      root: true,
-    });
-    if (exitCode === 0) return stdout;
-    throw new DavitError("unavailable", `read the result of restic on ${node.name}: ${stderr.trim()}`);
+    yield* stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result]);
   };
+}
+
+export function createResticHosts(input: VolumeHostsInput): ResticHosts {
+  const { clusterId, shell, stream } = input;
+  const run = createRun(input);
+  const runner = { clusterId, stream, run };
   return {
-    backUp: async (place, options) => {
-      const result = await run(place, (where) => backupArgv(where, { ...options, volume: place.volume.name }));
-      return backupOutcome(result);
-    },
+    backUp: (place, options) => backUp(runner, place, options),
     newFormat: async (nodes) => {
       const versions = nodes.map(async (node) => {
         // a node that does not answer may have any version
@@ -94,18 +119,118 @@ export function createResticHosts({ clusterId, shell, stream, pipe }: VolumeHost
       });
       return repositoryFormat(await Promise.all(versions));
     },
-    snapshots: async (place) => snapshotsOf(await run(place, snapshotsArgv)),
-    restore: async (place, snapshot, bytes) => {
+    snapshots: (place) => listSnapshots(runner, place),
+    restore: async (place, wanted, bytes) => {
       const into = incomingName(place.volume.id);
-      await run(place, (where) => restoreArgv(where, { into, clusterId, snapshot, bytes }));
+      const snapshot = wanted === "latest" ? (await newestComplete(runner, place)).id : wanted;
+      await drain(run(place, (where) => restoreArgv(where, { into, clusterId, snapshot, bytes })));
     },
-    verify: async (place, bytes) => {
-      const options = { into: `davit-trial-${place.volume.id}`, clusterId, snapshot: "latest", bytes };
-      return JSON.parse(
-        await run(place, (where) => verifyBackupArgv(where, place.volume.name, options)),
-      ) as VerifyOutcome;
-    },
+    verify: (place, bytes) => verify(runner, place, bytes),
   };
+}
+
+async function backUp(runner: Runner, place: BackupPlace, options: BackupRequest): Promise<BackupOutcome> {
+  const { run } = runner;
+  const lines = split(
+    run(place, (where) => backupArgv(where, { ...options, volume: place.volume.name })),
+    "\n",
+  );
+  const [code, startS = 0] = (await nextOf(lines)).split(" ").map(Number);
+  const summary = JSON.parse(await nextOf(lines)) as Summary;
+  const snapshot = summary.snapshot_id.slice(0, 8);
+  const failure = await backupFailure(runner, place, lines, { hasErrors: code !== 0, startS });
+  if (failure !== undefined) {
+    const marked = await drain(run(place, (where) => markIncompleteArgv(where, snapshot))).then(
+      () => "",
+      (error: unknown) => `; the incomplete snapshot ${snapshot} could not be marked as such: ${reasonOf(error)}`,
+    );
+    throw new DavitError("unavailable", `${failure}${marked}`);
+  }
+  const note =
+    options.keep.length === 0
+      ? ""
+      : await drain(run(place, (where) => forgetBackupsArgv(where, options.keep))).then(
+          () => "",
+          (error: unknown) => `old backups were not removed: ${reasonOf(error)}`,
+        );
+  return { snapshot, bytes: summary.total_bytes_processed, addedBytes: summary.data_added, note };
+}
+
+/** Why a backup is incomplete, from the lines of restic's standard error. Undefined if it lacks only files that vanished. */
+async function backupFailure(
+  { stream }: Runner,
+  { node, volume }: BackupPlace,
+  lines: AsyncIterable<string>,
+  { hasErrors, startS }: { readonly hasErrors: boolean; readonly startS: number },
+): Promise<string | undefined> {
+  const [unreadable, unclear]: [FileError[], FileError[]] = [[], []];
+  let [isExplained, lastLine] = [false, ""];
+  for await (const line of lines) {
+    const error = hasErrors ? fileErrorOf(line) : undefined;
+    if (error?.kind === "unreadable") unreadable.push(error);
+    if (error?.kind === "unclear") unclear.push(error);
+    [isExplained, lastLine] = [isExplained || error !== undefined, line];
+  }
+  if (!hasErrors) return undefined;
+  if (!isExplained) return `restic could not read all files on ${node.name}: ${lastLine}`;
+  const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
+  const times =
+    unclear.length === 0 ? [] : (await textOf(stream(node, fileTimesArgv(volume.name), [paths]))).split("\n");
+  const missed = [...unreadable, ...unclear.filter((_, at) => !hasVanished(times[at] ?? "", startS))];
+  if (missed.length === 0) return undefined;
+  return `cannot read these files on ${node.name}: ${someOf(missed, describeFileError)}. Repair or delete them; no old backup was removed`;
+}
+
+async function verify(runner: Runner, place: BackupPlace, roomBytes: number): Promise<VerifyOutcome> {
+  const { id: snapshot, atMs } = await newestComplete(runner, place);
+  const { id, name: volume } = place.volume;
+  const trial = { into: `davit-trial-${id}`, clusterId: runner.clusterId, snapshot, bytes: roomBytes, volume };
+  const result = runner.run(place, (where) =>
+    verifyBackupArgv(where, { ...trial, unchangedSinceMs: atMs - CLOCK_TICK_MS }),
+  );
+  const records = split(result, "\0");
+  const [files = 0, bytes = 0] = (await nextOf(records)).split(" ").map(Number);
+  const differences = await differencesOf(records);
+  await Array.fromAsync(records);
+  if (differences.length === 0) return { files, bytes };
+  const named = someOf(differences, ({ path, kind }) => `${path} ${kind === "missing" ? "is missing" : "differs"}`);
+  throw new DavitError(
+    "conflict",
+    `backup ${snapshot} differs from the volume in files that have not changed since: ${named}. Make a new backup and verify it`,
+  );
+}
+
+async function newestComplete(runner: Runner, place: BackupPlace): Promise<Snapshot> {
+  const all = await listSnapshots(runner, place);
+  const newest = all.findLast(({ isIncomplete }) => isIncomplete !== true);
+  if (newest !== undefined) return newest;
+  const { name } = place.volume;
+  const why =
+    all.length === 0
+      ? `the repository has no backup of ${name}`
+      : `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${name} --snapshot ${all.at(-1)?.id}`;
+  throw new DavitError("not_found", why);
+}
+
+function someOf<Item>(items: readonly Item[], describe: (item: Item) => string): string {
+  const named = items.slice(0, NAMED_FILES).map(describe).join(", ");
+  return items.length > NAMED_FILES ? `${named} and ${items.length - NAMED_FILES} more` : named;
+}
+
+/** The records of a stream, each of which ends with `separator`. */
+async function* split(bytes: AsyncIterable<Uint8Array>, separator: string): AsyncGenerator<string, void> {
+  const decoder = new TextDecoder();
+  let rest = "";
+  for await (const piece of bytes) {
+    const records = (rest + decoder.decode(piece, { stream: true })).split(separator);
+    rest = records.pop() ?? "";
+    yield* records;
+  }
+  if (rest !== "") yield rest;
+}
+
+async function nextOf(records: AsyncGenerator<string, void>): Promise<string> {
+  return (await records.next()).value ?? "";
 }
 
 /** The version that a host has, or would get. dnf's distributions have had a newer one than davit asks for from the start. */
@@ -167,18 +292,16 @@ type Summary = {
   readonly data_added: number;
 };
 
-function backupOutcome(text: string): BackupOutcome {
-  const [summary = "{}", ...notes] = text.trim().split("\n");
-  const {
-    snapshot_id: snapshot,
-    total_bytes_processed: bytes,
-    data_added: addedBytes,
-  } = JSON.parse(summary) as Summary;
-  return { snapshot: snapshot.slice(0, 8), bytes, addedBytes, note: notes.join("; ") };
-}
+type ListedSnapshot = { readonly short_id: string; readonly time: string; readonly tags?: readonly string[] };
 
 /** Oldest first. */
-function snapshotsOf(text: string): readonly Snapshot[] {
-  const found = JSON.parse(text) as readonly { readonly short_id: string; readonly time: string }[];
-  return found.map(({ short_id: id, time }) => ({ id, atMs: Date.parse(time) }));
+async function listSnapshots({ run }: Runner, place: BackupPlace): Promise<readonly Snapshot[]> {
+  const found = JSON.parse(await textOf(run(place, snapshotsArgv))) as readonly ListedSnapshot[] | null;
+  return (found ?? [])
+    .map(({ short_id: id, time, tags = [] }): Snapshot => ({
+      id,
+      atMs: Date.parse(time),
+      ...(tags.includes(INCOMPLETE) ? { isIncomplete: true } : {}),
+    }))
+    .sort((a, b) => a.atMs - b.atMs);
 }

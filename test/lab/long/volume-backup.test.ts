@@ -90,6 +90,29 @@ test("a coordinator that is killed during a backup leaves no program paused, and
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
 
+test("unreadable files fail a backup and remove no old one, and a trial restore with a cut file fails", async () => {
+  const { coordinator } = cluster;
+  const wrapper = "/usr/local/bin/restic";
+  const wrap = (script: string): Promise<string> =>
+    lab.on(home, `${quoteArgv(["printf", "%s\\n", "#!/bin/sh", script])} > ${wrapper}; chmod +x ${wrapper}`);
+  const snapshots = (): Promise<readonly unknown[]> => coordinator.json(["volume", "snapshots", "safe_data"]);
+  const good = await snapshots();
+  try {
+    await wrap('exec setpriv --bounding-set=-dac_override,-dac_read_search /usr/bin/restic "$@"');
+    await lab.on(home, `cd ${DATA}; chmod 755 .; seq -f closed-%g 600 | xargs touch; chmod 0 closed-*`);
+    const backup = await coordinator.cli(["volume", "backup", "safe_data"]);
+    expect([backup.exitCode, backup.stderr]).toEqual([1, expect.stringContaining("closed-1 (permission denied)")]);
+    expect(await snapshots()).toEqual(expect.arrayContaining([...good]));
+    await wrap(
+      '/usr/bin/restic "$@" && find /var/lib/docker/volumes -path "*/davit-trial-*/large" -exec truncate -s 10 {} +',
+    );
+    const trial = await coordinator.cli(["volume", "backup", "safe_data", "--verify"]);
+    expect([trial.exitCode, trial.stderr]).toEqual([1, expect.stringContaining("large differs")]);
+  } finally {
+    await lab.on(home, `rm -f ${wrapper} ${DATA}/closed-*; chmod 750 ${DATA}`);
+  }
+}, 400_000);
+
 test("a volume without backups in its Compose file is backed up by command, and restic reads that without davit", async () => {
   const { coordinator } = cluster;
   const shop = new LabStack(cluster, "shop");
@@ -161,7 +184,7 @@ test("a backup and a restore that are killed before each of their commands in tu
   const hooks = { before: ["sh", "-c", ": > /data/paused"], after: ["rm", "-f", "/data/paused"] };
   const sum = await lab.on(home, `sha256sum < ${DATA}/large`);
   for (const argv of [
-    backupArgv(place, { volume: "safe_data", newFormat: 1, keep: ["--keep-last=1"], ...hooks }),
+    backupArgv(place, { volume: "safe_data", newFormat: 1, ...hooks }),
     restoreArgv(place, { into: "restored", clusterId: "none", snapshot: "latest", bytes: 0 }),
   ]) {
     let kills = 0;

@@ -98,6 +98,8 @@ test("an archive becomes the data of a volume, and comes out the same; one that 
     const cut = await shell(`tar -c -C ${folder}/in . | head -c 12000000 | $davit volume import ported_data`);
     expect(cut.exitCode).not.toBe(0);
     expect(cut.stderr).toMatch(/is cut off|Unexpected EOF in archive/);
+    const typo = await shell(`tar -c ${folder}/typo | $davit volume import ported_data`);
+    expect(typo.stderr).toContain("the archive has no files");
     const kill = new AbortController();
     const sending = shell(
       `exec $davit volume import ported_data < <(tar -c -C ${folder}/in . | head -c 12000000; sleep 60)`,
