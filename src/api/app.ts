@@ -26,6 +26,7 @@ import { rolloutHandlers } from "./rollouts.ts";
 import { secretHandlers } from "./secrets.ts";
 import { serviceHandlers } from "./services.ts";
 import { stackHandlers } from "./stacks.ts";
+import { statusHandlers } from "./status.ts";
 import { systemHandlers } from "./system.ts";
 import { taskHandlers } from "./tasks.ts";
 import { usageHandlers } from "./usage.ts";
@@ -79,6 +80,7 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
 function handlersOf(parts: Parts): Handlers<Contract> {
   return {
     ...systemHandlers(parts),
+    ...statusHandlers(parts),
     ...nodeHandlers(parts),
     ...serviceHandlers(parts),
     ...jobHandlers(parts),

@@ -27,11 +27,12 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
     ...maybe("task", task),
     summary,
     waiting,
-    nodes: nodes.map(({ node, takes, reason, rank, scores, tasks }) => ({
+    nodes: nodes.map(({ node, takes, reason, missingLabel, rank, scores, tasks }) => ({
       node: node.name,
       nodeId: node.id,
       takes,
       reason,
+      ...maybe("missingLabel", missingLabel),
       ...maybe("rank", isEverywhere ? undefined : rank),
       scores,
       tasks,

@@ -1,19 +1,22 @@
 // Why a service does not run as it should, and what to do: an ordered table of rules over its tasks. A task that is merely starting, or waits for
 // its turn, is no problem. The hints name no commands, because they are also read in a browser. Pure.
 
-import type { ServiceView } from "../contract/services.ts";
+import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { heldBack } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
 import { isHalted } from "../core/facts/rollouts.ts";
-import { hasFailed, isFinished, isHealthy, isOnLostNode } from "../core/facts/tasks.ts";
+import { hasFailed, isFinished, isHealthy, isImageFailure, isOnLostNode, templateOf } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
+import { meets, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { taskView } from "./tasks.ts";
+import { maybe } from "./time.ts";
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;
+  readonly cause: FailureCause;
   readonly hint: string;
 };
 
@@ -21,31 +24,38 @@ type Rule = {
 const RULES: readonly Rule[] = [
   {
     applies: (task, _, world) => isOnLostNode(world, task),
+    cause: "node_lost",
     hint: "bring the node back. If it is gone for good, confirm that it is dead",
   },
   {
     applies: ({ nodeId, waiting, waitsFor }) => nodeId === undefined && waiting !== undefined && waitsFor === undefined,
+    cause: "placement",
     hint: "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it",
   },
   {
     applies: (_, status) => hasWarning(status),
+    cause: "not_listening",
     hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
   },
   {
-    applies: (_, status) => hasFailed(status) && status?.reason.startsWith("image ") === true,
+    applies: (_, status) => hasFailed(status) && isImageFailure(status?.reason ?? ""),
+    cause: "image",
     hint: "change the service's image to one that the nodes can pull",
   },
   {
     applies: (_, status) =>
       status?.state === "rejected" || (hasFailed(status) && /^(start|create) container/.test(status?.reason ?? "")),
+    cause: "container_start",
     hint: "the node cannot start the container: remove the cause there, or correct the Compose file and deploy it again",
   },
   {
     applies: (_, status) => status?.healthy === false || status?.reason.startsWith("unhealthy") === true,
+    cause: "health_check",
     hint: "read the task's logs, then correct the program or its health check",
   },
   {
     applies: (_, status) => hasFailed(status) || status?.state === "complete",
+    cause: "exit",
     hint: "read the task's logs, then correct the service's image, command or settings",
   },
 ];
@@ -57,7 +67,7 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   const rollout = state.rollout.get(service.id);
   const hasHalted = rollout?.fromVersion !== undefined && isHalted(rollout);
   const unwell = live.filter((task) => isUnwell(world, task, live));
-  for (const { applies, hint } of RULES) {
+  for (const { applies, cause, hint } of RULES) {
     const task = unwell.find((one) => applies(one, state.taskStatus.get(one.id), world));
     if (task === undefined) continue;
     const view = taskView(world, task);
@@ -65,12 +75,31 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     const isRetry =
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
-    return { reason, hint: hasHalted ? `${hint}. Or roll back to the previous version` : hint, taskId: task.id };
+    return {
+      cause,
+      reason,
+      hint: hasHalted ? `${hint}. Or roll back to the previous version` : hint,
+      taskId: task.id,
+      ...maybe("missingLabel", cause === "placement" ? missingLabel(world, task) : undefined),
+    };
   }
   const held = unwell.find(({ waitsFor }) => waitsFor === "service");
   if (held?.waiting !== undefined && waitsInVain(world, service))
-    return { reason: held.waiting, hint: "repair the service or job that it depends on" };
-  return hasHalted ? { reason: rollout.message, hint: "resume the update, or roll back" } : undefined;
+    return { cause: "dependency", reason: held.waiting, hint: "repair the service or job that it depends on" };
+  return hasHalted
+    ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
+    : undefined;
+}
+
+/** The first label that the task's constraints ask for and that no node has. */
+function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
+  const nodes = [...state.node.values()];
+  return templateOf(state, task)
+    ?.placement.constraints.filter(
+      (constraint) => !nodes.some((node) => meets(constraint, node, state.nodeStatus.get(node.id))),
+    )
+    .map(requiredLabel)
+    .find((label) => label !== undefined);
 }
 
 /** A task on a lost node matters only until its slot has another one. Then the replacement tells how the service is. */

@@ -1,21 +1,18 @@
 // GET /v1/watch: the lists of the cluster, then their changes, and its usage. The lists are the same for every role, so they are made and compared
-// once for all watchers. While nobody watches, nothing runs and nothing is kept.
+// once for all watchers; only the problems are filtered for tokens of one stack. While nobody watches, nothing runs and nothing is kept.
 
+import type { ClusterProblem } from "../contract/status.ts";
 import type { UsageView } from "../contract/usage.ts";
 import type * as contract from "../contract/watch.ts";
-import { isPresent } from "../core/facts/tasks.ts";
 import { reasonOf } from "../core/model/errors.ts";
+import { findProblems } from "../core/problems/find-problems.ts";
 import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { aborted, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./ingress.ts";
-import { jobViews } from "./jobs.ts";
-import { nodeViews } from "./nodes.ts";
 import type { Parts } from "./parts.ts";
 import { rolloutViews } from "./rollouts.ts";
-import { serviceViews } from "./services.ts";
-import { taskView } from "./tasks.ts";
-import { volumeViews } from "./volumes.ts";
+import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
 
 /** Changes within this time are sent together. */
 const GATHER_MS = 250;
@@ -23,29 +20,36 @@ const USAGE_EVERY_MS = 5_000;
 /** The first event has everything: under a megabyte for 1,000 tasks, but several if they failed and have their last output. */
 const MAX_WAITING_BYTES = 16 * 1_048_576;
 
-type ListName = Exclude<keyof contract.WatchState, "revision">;
-/** The items of each list by their keys. */
-type Lists = Readonly<Record<ListName, ReadonlyMap<string, object>>>;
+type ListName = Exclude<keyof contract.WatchState, "revision" | "problems">;
+/** The items of a list by their keys. */
+type List = ReadonlyMap<string, object>;
+type Snapshot = { readonly lists: Readonly<Record<ListName, List>>; readonly problems: readonly ClusterProblem[] };
 
 export function watchHandlers(parts: Parts): Handlers<typeof contract> {
   let feed: Feed | undefined;
-  const follow = async (sink: EventSink): Promise<void> => {
+  const follow = async (sink: EventSink, stackLimit: string | undefined): Promise<void> => {
     const own = (feed ??= new Feed(parts));
-    own.add(sink);
+    own.add(sink, stackLimit);
     await aborted(sink.signal);
     if (own.remove(sink) === "stopped") feed = undefined;
   };
-  return { "GET /v1/watch": ({ actor }) => eventStream(parts, actor, follow, MAX_WAITING_BYTES) };
+  return {
+    "GET /v1/watch": ({ actor }) => {
+      const stackLimit = stackLimitOf(parts, actor);
+      return eventStream(parts, actor, (sink) => follow(sink, stackLimit), MAX_WAITING_BYTES);
+    },
+  };
 }
 
 class Feed {
   readonly #parts: Parts;
-  readonly #sinks = new Set<EventSink>();
+  /** Each watcher, with the stack that its token is limited to. */
+  readonly #sinks = new Map<EventSink, string | undefined>();
   readonly #stopListening: () => void;
   readonly #comparing: Loop;
   readonly #measuring: Loop;
   /** What all watchers have. */
-  #lists: Lists;
+  #snapshot: Snapshot;
   #revision: number;
   #usage: UsageView | undefined;
   #isGathering = false;
@@ -53,7 +57,7 @@ class Feed {
   constructor(parts: Parts) {
     const { backend, options } = parts;
     this.#parts = parts;
-    this.#lists = listsOf(parts);
+    this.#snapshot = snapshotOf(parts);
     this.#revision = backend.revision();
     const onError = (error: unknown): void => options.log.error("cannot update watchers", { reason: reasonOf(error) });
     const loop = { clock: options.clock, onError, retryMs: USAGE_EVERY_MS };
@@ -63,9 +67,10 @@ class Feed {
     this.#measuring.wake();
   }
 
-  add(sink: EventSink): void {
-    this.#sinks.add(sink);
-    sink.send("state", { revision: this.#revision, ...changesSince(undefined, this.#lists) });
+  add(sink: EventSink, stackLimit: string | undefined): void {
+    this.#sinks.set(sink, stackLimit);
+    const problems = problemsIn(this.#snapshot, stackLimit);
+    sink.send("state", { revision: this.#revision, ...changesSince(undefined, { ...this.#snapshot.lists, problems }) });
     if (this.#usage !== undefined) sink.send("usage", this.#usage);
   }
 
@@ -87,35 +92,48 @@ class Feed {
 
   #compare(): undefined {
     this.#isGathering = false;
-    const lists = listsOf(this.#parts);
-    const changes = changesSince(this.#lists, lists);
-    this.#lists = lists;
+    const [before, after] = [this.#snapshot, snapshotOf(this.#parts)];
+    const shared = changesSince(before.lists, after.lists);
+    this.#snapshot = after;
     this.#revision = this.#parts.backend.revision();
-    if (Object.keys(changes).length === 0) return;
-    for (const sink of this.#sinks) sink.send("state", { revision: this.#revision, ...changes });
+    for (const [sink, stackLimit] of this.#sinks) {
+      const own = changesSince(
+        { problems: problemsIn(before, stackLimit) },
+        { problems: problemsIn(after, stackLimit) },
+      );
+      const changes = { ...shared, ...own };
+      if (Object.keys(changes).length > 0) sink.send("state", { revision: this.#revision, ...changes });
+    }
   }
 
   async #measure(): Promise<number> {
     // some fields change without a commit, such as the free disk space of a node
     this.#compareSoon();
     this.#usage = await this.#parts.backend.usage.present();
-    for (const sink of this.#sinks) sink.send("usage", this.#usage);
+    for (const sink of this.#sinks.keys()) sink.send("usage", this.#usage);
     return USAGE_EVERY_MS;
   }
 }
 
-function listsOf(parts: Parts): Lists {
-  const world = parts.backend.world();
-  const tasks = [...world.state.task.values()].filter((task) => isPresent(world.state, task));
+function snapshotOf(parts: Parts): Snapshot {
+  const views = clusterViews(parts);
   return {
-    nodes: by("id", nodeViews(parts)),
-    services: by("id", serviceViews(world)),
-    tasks: new Map(tasks.map((task) => [task.id, taskView(world, task)])),
-    rollouts: by("serviceId", rolloutViews(world)),
-    jobs: by("id", jobViews(world)),
-    volumes: by("id", volumeViews(world.state)),
-    certificates: by("name", certificateViews(parts)),
+    lists: {
+      nodes: by("id", views.nodes),
+      services: by("id", views.services),
+      tasks: by("id", views.tasks),
+      rollouts: by("serviceId", rolloutViews(parts.backend.world())),
+      jobs: by("id", views.jobs),
+      volumes: by("id", views.volumes),
+      certificates: by("name", certificateViews(parts)),
+    },
+    problems: findProblems(views, parts.backend.nowMs()),
   };
+}
+
+function problemsIn({ problems }: Snapshot, stackLimit: string | undefined): List {
+  const visible = problems.filter((problem) => isVisible(problem, stackLimit));
+  return by("id", visible);
 }
 
 function by<Key extends string>(key: Key, items: readonly Record<Key, string>[]): ReadonlyMap<string, object> {
@@ -123,9 +141,12 @@ function by<Key extends string>(key: Key, items: readonly Record<Key, string>[])
 }
 
 /** Without `before`: every list, also an empty one. */
-function changesSince(before: Lists | undefined, after: Lists): object {
+function changesSince(
+  before: Readonly<Record<string, List>> | undefined,
+  after: Readonly<Record<string, List>>,
+): object {
   const changes = Object.entries(after).flatMap(([name, items]) => {
-    const known = before?.[name as ListName];
+    const known = before?.[name];
     const set = [...items].filter(([key, item]) => !Bun.deepEquals(known?.get(key), item)).map(([, item]) => item);
     const removed = [...(known?.keys() ?? [])].filter((key) => !items.has(key));
     return known !== undefined && set.length + removed.length === 0 ? [] : [[name, { set, removed }] as const];

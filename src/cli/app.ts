@@ -20,6 +20,7 @@ import { ROLLOUT_COMMANDS } from "./rollout.ts";
 import { SECRET_COMMANDS } from "./secret.ts";
 import { SERVICE_COMMANDS } from "./service/verbs.ts";
 import { deploy, STACK_COMMANDS } from "./stack/verbs.ts";
+import { status } from "./status.ts";
 import { backup } from "./system/backup.ts";
 import { completion } from "./system/completion.ts";
 import { exportStack } from "./system/export.ts";
@@ -77,6 +78,7 @@ function rootRoutes() {
       install,
       upgrade,
       deploy,
+      status,
       ps,
       top,
       dashboard,

@@ -13,6 +13,7 @@ import * as rollouts from "./rollouts.ts";
 import * as secrets from "./secrets.ts";
 import * as services from "./services.ts";
 import * as stacks from "./stacks.ts";
+import * as status from "./status.ts";
 import * as system from "./system.ts";
 import * as tasks from "./tasks.ts";
 import * as usage from "./usage.ts";
@@ -21,6 +22,7 @@ import * as watch from "./watch.ts";
 
 const CONTRACT = {
   ...system,
+  ...status,
   ...nodes,
   ...services,
   ...jobs,

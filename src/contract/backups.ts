@@ -6,7 +6,7 @@ import { endpoint } from "./endpoint.ts";
 import { short } from "./fields.ts";
 import type { Of } from "./of.ts";
 
-const work = z.enum(["backup", "verify", "restore"]);
+export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 
 export const volumeBackupSchema = z
   .object({
@@ -24,7 +24,7 @@ export const volumeBackupSchema = z
     run: optional(
       z.object({
         id: text,
-        kind: work,
+        kind: backupOperationSchema,
         since: time,
         /** It waits for more than an hour. */
         isOverdue: optional(z.literal(true)),
@@ -33,7 +33,7 @@ export const volumeBackupSchema = z
       }),
     ),
     /** What failed when it was done last. Absent: nothing. */
-    failures: optional(z.array(z.object({ kind: work, at: time, message: text }))),
+    failures: optional(z.array(z.object({ kind: backupOperationSchema, at: time, message: text }))),
   })
   .openapi("VolumeBackup");
 /** The backups of a volume as the API shows them. */

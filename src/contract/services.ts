@@ -33,6 +33,23 @@ const endpointsSchema = z
 /** What nodes route to for a service, by what is committed. */
 export type EndpointsView = Of<typeof endpointsSchema>;
 
+/** A node label that a placement constraint asks for. */
+const label = z.object({ name: text, value: text });
+
+export const failureCauseSchema = z.enum([
+  "node_lost",
+  "placement",
+  "not_listening",
+  "image",
+  "container_start",
+  "health_check",
+  "exit",
+  "dependency",
+  "update_paused",
+]);
+/** Why a service or a job does not run as it should. */
+export type FailureCause = Of<typeof failureCauseSchema>;
+
 const serviceExplainSchema = z
   .object({
     service: text,
@@ -51,6 +68,8 @@ const serviceExplainSchema = z
         takes: z.boolean(),
         /** What the node lacks; empty if it would take the task. */
         reason: text,
+        /** The label that the node lacks, if that is the reason. */
+        missingLabel: optional(label),
         /** Takers are numbered from 1, the best first. */
         rank: optional(whole),
         /** What ranks the takers, the weightiest first: less is better. */
@@ -95,7 +114,16 @@ const serviceFields = {
   /** Reasons of tasks without a node, by frequency. */
   waiting: z.array(text),
   /** Why it does not run as it should, what to do, and the task that shows it. Absent while tasks are merely starting. */
-  problem: optional(z.object({ reason: text, hint: text, taskId: optional(text) })),
+  problem: optional(
+    z.object({
+      cause: failureCauseSchema,
+      reason: text,
+      hint: text,
+      taskId: optional(text),
+      /** A label that the task needs and no node has. */
+      missingLabel: optional(label),
+    }),
+  ),
   /** Its routes show the maintenance page. */
   maintenance: optional(z.literal(true)),
   createdAt: time,

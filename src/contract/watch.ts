@@ -9,6 +9,7 @@ import { listNodes } from "./nodes.ts";
 import type { Of } from "./of.ts";
 import { listRollouts } from "./rollouts.ts";
 import { listServices } from "./services.ts";
+import { clusterProblemsSchema } from "./status.ts";
 import { listTasks } from "./tasks.ts";
 import { listVolumes } from "./volumes.ts";
 
@@ -27,6 +28,7 @@ const watchStateSchema = z
     jobs: changesOf(listJobs),
     volumes: changesOf(listVolumes),
     certificates: changesOf(listCertificates),
+    problems: changesOf({ answer: clusterProblemsSchema }),
   })
   .openapi("WatchState");
 /** The key of an item is its `id`; of a rollout its `serviceId`, of a certificate its `name`. */

@@ -38,6 +38,7 @@ function everyCall(): readonly Call[] {
   return [
     ["GET", "/v1/health"],
     ["GET", "/v1/version"],
+    ["GET", "/v1/status"],
     ["GET", "/v1/audit"],
     ["GET", "/v1/backup"],
     ["GET", "/v1/recovery"],

@@ -30,18 +30,19 @@ test("a service has no problem at any moment of a start and an update that go we
 });
 
 test.each([
-  [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image"],
-  [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container"],
-  [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check"],
-  [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check"],
-  [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached"],
-  [{ state: "failed", reason: "exit code 1" }, "read the task's logs"],
-] as const)("a task with the status %j is named with its reason and a hint", (status, hint) => {
+  [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image", "image"],
+  [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container", "container_start"],
+  [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check", "health_check"],
+  [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check", "health_check"],
+  [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],
+  [{ state: "failed", reason: "exit code 1" }, "read the task's logs", "exit"],
+] as const)("a task with the status %j is named with its reason and a hint", (status, hint, cause) => {
   const model = deployed();
   model.rest();
   const { id } = model.live("web")[0] ?? expect.fail("no task");
   model.status(id, status);
   expect(problemIn(model)).toEqual({
+    cause,
     reason: `web.1: ${status.reason}`,
     hint: expect.stringContaining(hint),
     taskId: id,

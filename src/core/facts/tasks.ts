@@ -62,6 +62,11 @@ export function hasFailed(status: TaskStatus | undefined): boolean {
   return (status?.state === "running" && status.healthy === false) || failedAttempts(status) > 0;
 }
 
+/** Whether the reason of a task says that its node cannot get the image. Agents report this only as text. */
+export function isImageFailure(reason: string): boolean {
+  return reason.startsWith("image ");
+}
+
 /** It ended successfully, and its restart policy does not start it again. */
 export function isFinished(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);

@@ -74,6 +74,14 @@ export function describeUnmet({ attribute, operator, value }: Constraint): {
   return { one: `lacks ${told}`, several: `lack ${told}` };
 }
 
+export type NodeLabel = { readonly name: string; readonly value: string };
+
+/** The label that would make a node meet the constraint, if the constraint asks for exactly one. */
+export function requiredLabel({ attribute, operator, value }: Constraint): NodeLabel | undefined {
+  const name = /^node\.labels\.(.+)$/.exec(attribute)?.[1];
+  return name !== undefined && operator === "==" && /^[\w./-]+$/.test(value) ? { name, value } : undefined;
+}
+
 /** Whether a node can run one of the platforms ("linux/amd64"); empty means any. */
 export function runsPlatform(platforms: readonly string[], status: NodeStatus | undefined): boolean {
   if (platforms.length === 0) return true;

@@ -7,11 +7,11 @@ import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { FOLDERS, unknownToAgent } from "../protocol/unknown-to-agent.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
-import { describeUnmet, meets, runsPlatform } from "./constraint.ts";
+import { describeUnmet, meets, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
 import { hasFreeAddress, hostPortsFor, lacking, type NodeUsage } from "./node-usage.ts";
 
 /** Why a node is not eligible, as a sentence about one node and about several. */
-export type FilterFailure = { readonly one: string; readonly several: string };
+export type FilterFailure = { readonly one: string; readonly several: string; readonly missingLabel?: NodeLabel };
 type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | undefined;
 
 const FILTERS: readonly Filter[] = [
@@ -109,7 +109,8 @@ function hasVolumes(
 function meetsConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
   const failed = request.template.placement.constraints.find((constraint) => !meets(constraint, node, status));
   if (failed === undefined) return undefined;
-  return describeUnmet(failed);
+  const missingLabel = requiredLabel(failed);
+  return { ...describeUnmet(failed), ...(missingLabel && { missingLabel }) };
 }
 
 function canRunPlatform({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {

@@ -7,6 +7,7 @@ import { LEASE_MS } from "../model/lease.ts";
 import type { HeldIds, HostPort, Node } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
+import type { NodeLabel } from "./constraint.ts";
 import { isFeasibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
 import { hostPortsFor, idsFor, nextAddress, type NodeUsage } from "./node-usage.ts";
@@ -156,6 +157,7 @@ export type Explanation = {
   /** Whether the node is eligible; if not, `reason` says why. */
   readonly takes: boolean;
   readonly reason: string;
+  readonly missingLabel?: NodeLabel;
   /** The rank of an eligible node, starting at 1. */
   readonly rank?: number;
   /** The scores of an eligible node, the most important first. Lower is better. */
@@ -173,20 +175,22 @@ export function explain(
   const only = onlyNode(context);
   const scores = scoresOf(context);
   const isBetter = ranking(scores);
-  const why = (usage: NodeUsage): string => {
-    if (typeof only === "string") return only;
-    if (only !== undefined && !only.usages.includes(usage)) return `is not ${only.name.replace(/,$/, "")}`;
-    return filterFailure(context, usage)?.one ?? "";
+  const why = (usage: NodeUsage): Pick<Explanation, "reason" | "missingLabel"> => {
+    if (typeof only === "string") return { reason: only };
+    if (only !== undefined && !only.usages.includes(usage)) return { reason: `is not ${only.name.replace(/,$/, "")}` };
+    const { one: reason = "", missingLabel } = filterFailure(context, usage) ?? {};
+    return { reason, ...(missingLabel && { missingLabel }) };
   };
-  const told = [...cluster.nodes].map((usage) => ({ usage, reason: why(usage) }));
+  const told = [...cluster.nodes].map((usage) => ({ usage, ...why(usage) }));
   const takers = told.filter(({ reason }) => reason === "").sort((a, b) => (isBetter(a.usage, b.usage) ? -1 : 1));
   const others = told
     .filter(({ reason }) => reason !== "")
     .sort((a, b) => compare(a.usage.node.name, b.usage.node.name));
-  return [...takers, ...others].map(({ usage, reason }, at) => ({
+  return [...takers, ...others].map(({ usage, reason, missingLabel }, at) => ({
     node: usage.node,
     takes: reason === "",
     reason,
+    ...(missingLabel && { missingLabel }),
     ...(reason === "" ? { rank: at + 1 } : {}),
     scores: reason === "" ? scores.map(({ name, of }) => ({ name, value: of(usage) })) : [],
   }));

@@ -5,9 +5,11 @@ import type { JobView } from "../../contract/jobs.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { RolloutView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import type { WatchState } from "../../contract/watch.ts";
+import { compareProblems } from "../../core/problems/order.ts";
 
 export type Cluster = {
   readonly nodes: ReadonlyMap<string, NodeView>;
@@ -19,6 +21,8 @@ export type Cluster = {
   readonly jobs: ReadonlyMap<string, JobView>;
   readonly volumes: ReadonlyMap<string, VolumeView>;
   readonly certificates: ReadonlyMap<string, CertificateView>;
+  /** Undefined if the coordinator is too old to report problems. */
+  readonly problems: ReadonlyMap<string, ClusterProblem> | undefined;
 };
 
 /** `before` is undefined for the first event of a stream. */
@@ -34,7 +38,12 @@ export function applied(before: Cluster | undefined, state: WatchState): Cluster
     jobs: merged(before?.jobs, state.jobs, "id"),
     volumes: merged(before?.volumes, state.volumes, "id"),
     certificates: merged(before?.certificates, state.certificates, "name"),
+    problems: state.problems === undefined ? before?.problems : merged(before?.problems, state.problems, "id"),
   };
+}
+
+export function problemsOf({ problems }: Cluster): readonly ClusterProblem[] {
+  return [...(problems?.values() ?? [])].sort(compareProblems);
 }
 
 function merged<Key extends string, View extends Readonly<Record<Key, string>>>(

@@ -4,6 +4,7 @@ import type { RunView } from "../../contract/jobs.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { RolloutView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { Cluster } from "./cluster.ts";
 
@@ -49,6 +50,10 @@ export function nodeStatus({ presence, availability, message }: NodeView): Statu
   if (message !== "") return ["warn", "has a problem"];
   if (availability === "active") return ["good", presence];
   return ["quiet", availability === "drain" ? "drained" : "paused"];
+}
+
+export function problemTone({ severity }: ClusterProblem): Tone {
+  return severity === "error" ? "bad" : "warn";
 }
 
 const RUN_TONES = { running: "busy", succeeded: "good", failed: "bad", cancelled: "quiet", skipped: "quiet" } as const;

@@ -2,11 +2,10 @@
 
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect } from "preact/hooks";
-import { problemsOf } from "../model/problems.ts";
 import { Dialogs } from "./dialog.tsx";
 import { Jobs } from "./jobs.tsx";
 import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
-import { clusterStore, isAdmin, keepWatching, nowMs, troubleStore, usageStore, versionStore } from "./live.ts";
+import { clusterStore, isAdmin, keepWatching, troubleStore, usageStore, versionStore } from "./live.ts";
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
 import { actorName, Failed, href, lazy, Missing, type PageProps } from "./parts.tsx";
@@ -50,7 +49,7 @@ function App(): VNode {
   const caller = useStore(versionStore)?.caller;
   useStore(usageStore);
   const page = PAGES.find((each) => each.path === path);
-  const problems = cluster === undefined ? 0 : problemsOf(cluster, nowMs()).length;
+  const problems = cluster?.problems?.size ?? 0;
   const title = `${problems > 0 ? `(${problems}) ` : ""}${cluster?.tasks.get(name)?.name ?? (name || (page?.title ?? "Not found"))} · davit`;
   useEffect(() => void (document.title = title), [title]);
   return (

@@ -2,12 +2,12 @@
 
 import type { VNode } from "preact";
 import type { RolloutView } from "../../contract/rollouts.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { Cluster } from "../model/cluster.ts";
-import { type Problem, problemsOf, type Remedy } from "../model/problems.ts";
-import { isPaused, taskStatus } from "../model/status.ts";
+import type { FailureCause, ServiceView } from "../../contract/services.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { type Cluster, problemsOf } from "../model/cluster.ts";
+import { isPaused, problemTone, taskStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
-import { mayChange, nowMs } from "./live.ts";
+import { mayChange } from "./live.ts";
 import { Bar, href, Link, useFirst, When } from "./parts.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
 import { ask } from "./socket.ts";
@@ -16,21 +16,38 @@ import { TaskLinks } from "./tasks.tsx";
 const FIRST_NOTICES = 8;
 const OUTPUT_LINES = 4;
 
-type NoticesProps = { readonly cluster: Cluster; readonly page?: Problem["page"]; readonly name?: string };
+type Remedy = "image" | "command" | "environment" | "rollback" | "placement" | "nodes";
+
+const PROGRAM_REMEDIES: readonly Remedy[] = ["environment", "image", "command", "rollback"];
+/** The buttons that the page offers for each cause. */
+const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
+  node_lost: ["nodes"],
+  placement: ["placement", "rollback"],
+  image: ["image", "rollback"],
+  not_listening: PROGRAM_REMEDIES,
+  container_start: PROGRAM_REMEDIES,
+  health_check: PROGRAM_REMEDIES,
+  exit: PROGRAM_REMEDIES,
+  dependency: [],
+  update_paused: [],
+};
+
+/** Each kind of subject has a page with its name in the plural. Controllers have none, and show only on the overview. */
+type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
+
+type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };
 
 /** All of them, or those of one page or subject. */
 export function Notices({ cluster, page, name }: NoticesProps): VNode {
   const isMeant = (itsPage: string, itsName: string): boolean =>
     (page ?? itsPage) === itsPage && (name ?? itsName) === itsName;
-  const problems = problemsOf(cluster, nowMs()).filter((each) => isMeant(each.page, each.name));
+  const problems = problemsOf(cluster).filter(({ subject }) => isMeant(`${subject.kind}s`, subject.name));
   const rollouts = [...cluster.rollouts.values()].filter(
     (each) => each.isUnderWay && isMeant("services", each.service),
   );
   const [shown, more] = useFirst(
     [
-      ...problems.map((problem) => (
-        <ProblemNotice key={problem.page + problem.name} cluster={cluster} problem={problem} />
-      )),
+      ...problems.map((problem) => <ProblemNotice key={problem.id} cluster={cluster} problem={problem} />),
       ...rollouts.map((rollout) => <RolloutNotice key={rollout.serviceId} cluster={cluster} rollout={rollout} />),
     ],
     FIRST_NOTICES,
@@ -43,24 +60,33 @@ export function Notices({ cluster, page, name }: NoticesProps): VNode {
   );
 }
 
-function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readonly problem: Problem }): VNode {
-  const { tone, page, name, what, why, advice, remedies = [], task } = problem;
+function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readonly problem: ClusterProblem }): VNode {
+  const {
+    kind,
+    subject: { name, kind: subjectKind },
+    summary,
+  } = problem;
+  const hasCause = kind === "service_degraded" || kind === "job_blocked";
+  const task = hasCause ? cluster.tasks.get(problem.taskId ?? "") : undefined;
+  const remedies = hasCause ? REMEDIES[problem.cause] : [];
+  // The page keeps the reason of a task's last failure while its next attempt starts.
+  const reason = task?.reason || problem.reason;
   const service = task && cluster.services.get(task.serviceId);
   return (
-    <article class={`notice ${tone}`} aria-label={`Problem of ${name}`}>
+    <article class={`notice ${problemTone(problem)}`} aria-label={`Problem of ${name}`}>
       <p class="title">
-        <Link page={page} name={name} /> {what}
+        {subjectKind === "controller" ? `Controller ${name}` : <Link page={`${subjectKind}s`} name={name} />} {summary}
       </p>
-      {why.map((reason) => (
+      {reason !== "" && (
         <p>
           <b>Why:</b> {reason}
         </p>
-      ))}
+      )}
       {task?.lastOutput && <pre>{task.lastOutput.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
       <p>
-        <b>What to do:</b> {advice}
+        <b>What to do:</b> {problem.remedy}
       </p>
-      {page === "jobs" && task === undefined && (
+      {kind === "job_failed" && (
         <div class="row">
           <a class="button" href={href("jobs", name)}>
             Logs

@@ -3,9 +3,8 @@
 import type { VNode } from "preact";
 import { bytes } from "../../cli/render/units.ts";
 import type { ServiceView } from "../../contract/services.ts";
-import { byName, type Cluster } from "../model/cluster.ts";
-import { problemsOf } from "../model/problems.ts";
-import { serviceStatus } from "../model/status.ts";
+import { byName, type Cluster, problemsOf } from "../model/cluster.ts";
+import { problemTone, serviceStatus, type Status } from "../model/status.ts";
 import { nowMs, usageStore } from "./live.ts";
 import { NodeCards } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
@@ -29,15 +28,9 @@ const FIRST_CARDS = 120;
 const RECENT_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {
-  const problems = problemsOf(cluster, nowMs());
   return (
     <>
-      <Heading
-        title="Overview"
-        status={
-          problems[0] === undefined ? ["good", "no problems"] : [problems[0].tone, count(problems.length, "problem")]
-        }
-      >
+      <Heading title="Overview" status={clusterStatus(cluster)}>
         <span class="dim">
           {count(cluster.nodes.size, "node")} · {count(cluster.services.size - cluster.jobs.size, "service")} ·{" "}
           {count(cluster.tasks.size, "task")}
@@ -51,6 +44,12 @@ export function Overview({ cluster }: PageProps): VNode {
       </ServiceCards>
     </>
   );
+}
+
+function clusterStatus(cluster: Cluster): Status {
+  if (cluster.problems === undefined) return ["warn", "run davit upgrade to see problems"];
+  const [worst] = problemsOf(cluster);
+  return worst === undefined ? ["good", "no problems"] : [problemTone(worst), count(cluster.problems.size, "problem")];
 }
 
 /** `children`: the heading. */

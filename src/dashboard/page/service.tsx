@@ -7,7 +7,6 @@ import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { settingsOf } from "../model/differences.ts";
-import { missingLabel } from "../model/problems.ts";
 import { serviceStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { Graphs, Logs } from "./lazy-parts.ts";
@@ -230,8 +229,11 @@ function Placement({ cluster, service }: ServiceProps): VNode {
               <Badge status={takes ? ["good", "yes"] : ["warn", "no"]} /> {reason}
             </>
           ),
-          Actions: ({ nodeId, reason }) => (
-            <NodeButtons node={cluster.nodes.get(nodeId)} lacks={missingLabel(reason)} />
+          Actions: ({ nodeId, missingLabel }) => (
+            <NodeButtons
+              node={cluster.nodes.get(nodeId)}
+              lacks={missingLabel && [missingLabel.name, missingLabel.value]}
+            />
           ),
         }}
       />

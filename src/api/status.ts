@@ -1,0 +1,52 @@
+// GET /v1/status: the problems of the cluster and the state of the controllers. A token that is limited to a stack sees only that stack's problems.
+
+import type * as contract from "../contract/status.ts";
+import { isPresent } from "../core/facts/tasks.ts";
+import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
+import type { Handlers } from "./bind.ts";
+import type { Actor } from "./context.ts";
+import { certificateViews } from "./ingress.ts";
+import { jobViews } from "./jobs.ts";
+import { nodeViews } from "./nodes.ts";
+import type { Parts } from "./parts.ts";
+import { serviceViews } from "./services.ts";
+import { taskView } from "./tasks.ts";
+import { volumeViews } from "./volumes.ts";
+
+export function statusHandlers(parts: Parts): Handlers<typeof contract> {
+  return {
+    "GET /v1/status": ({ actor }) => {
+      const views = clusterViews(parts);
+      const stack = stackLimitOf(parts, actor);
+      const problems = findProblems(views, parts.backend.nowMs()).filter((problem) => isVisible(problem, stack));
+      return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
+    },
+  };
+}
+
+export function clusterViews(parts: Parts): ClusterViews {
+  const world = parts.backend.world();
+  return {
+    nodes: nodeViews(parts),
+    services: serviceViews(world),
+    tasks: [...world.state.task.values()]
+      .filter((task) => isPresent(world.state, task))
+      .map((task) => taskView(world, task)),
+    jobs: jobViews(world),
+    volumes: volumeViews(world.state),
+    certificates: certificateViews(parts).map((view) => ({
+      ...view,
+      notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
+    })),
+    controllers: parts.backend.controllers(),
+  };
+}
+
+/** The stack that the caller's token is limited to, if any. */
+export function stackLimitOf({ backend }: Parts, actor: Actor): string | undefined {
+  return backend.world().state.userToken.get(actor.id)?.stack;
+}
+
+export function isVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
+  return stackLimit === undefined || subject.stack === stackLimit;
+}

@@ -1,0 +1,41 @@
+// Prints the problems of the cluster and the table of controllers. Pure.
+
+import type { ControllerStatus } from "../../contract/controllers.ts";
+import type { ClusterProblem, StatusView } from "../../contract/status.ts";
+import { onOneLine } from "./clean.ts";
+import type { Paint } from "./color.ts";
+import { renderTable } from "./table.ts";
+import { ago } from "./units.ts";
+
+export function renderProblems({ problems, stack }: StatusView, paint: Paint): string {
+  const where = stack === undefined ? "" : ` in stack ${stack}`;
+  if (problems.length === 0) return paint("good", `no problems${where}`);
+  const heading = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}${where}`;
+  return [heading, ...problems.map((problem) => renderProblem(problem, paint))].join("\n\n");
+}
+
+function renderProblem({ severity, subject, summary, reason, remedy }: ClusterProblem, paint: Paint): string {
+  const label = paint(severity === "error" ? "bad" : "busy", `${severity}:`);
+  return [
+    `${label} ${onOneLine(`${subject.kind} ${subject.name} ${summary}`)}`,
+    ...(reason === "" ? [] : [`  reason: ${onOneLine(reason)}`]),
+    `  remedy: ${onOneLine(remedy)}`,
+  ].join("\n");
+}
+
+export function renderControllers(controllers: readonly ControllerStatus[], nowMs: number, paint: Paint): string {
+  const rows = controllers.map((controller) => [
+    controller.name,
+    controller.state,
+    controller.lastRun === undefined ? "-" : ago(controller.lastRun.at, nowMs),
+    resultOf(controller, paint),
+  ]);
+  return renderTable(["CONTROLLER", "STATE", "LAST RUN", "RESULT"], rows);
+}
+
+function resultOf({ lastRun, failures }: ControllerStatus, paint: Paint): string {
+  if (lastRun === undefined) return "-";
+  if (lastRun.ok) return paint("good", "ok");
+  const failed = paint("bad", failures > 1 ? `failed ${failures} times` : "failed");
+  return lastRun.error === undefined ? failed : `${failed}: ${onOneLine(lastRun.error)}`;
+}

@@ -1,0 +1,37 @@
+// davit status: the problems that the coordinator has found, and with --verbose its controllers.
+
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "../core/model/errors.ts";
+import { type CliContext, JSON_FLAG, note, say, sayJson } from "./context.ts";
+import { paintFor } from "./render/color.ts";
+import { renderControllers, renderProblems } from "./render/status.ts";
+
+export const status = buildCommand<{ readonly verbose: boolean; readonly json: boolean }, [], CliContext>({
+  docs: {
+    brief: "show the problems of the cluster, and what to do about them",
+    fullDescription:
+      "Shows the problems of nodes, services, jobs, volumes, certificates and the coordinator, each with its reason and remedy. The exit code is 0 also if there are problems. With a token for one stack, it shows only the problems of that stack.",
+  },
+  parameters: {
+    flags: {
+      verbose: { kind: "boolean", brief: "also show each controller with its last result", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func({ verbose, json }) {
+    const client = await this.client();
+    const view = await client("GET /v1/status").catch((cause: unknown) => {
+      if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
+      throw new DavitError("not_supported", "cannot show the status: the coordinator is too old to report it", {
+        wayOut: "run davit upgrade",
+        cause,
+      });
+    });
+    if (json) return sayJson(this, view);
+    const paint = paintFor(this.hasColor.stdout);
+    say(this, renderProblems(view, paint));
+    if (!verbose) return;
+    if (view.stack === undefined) say(this, `\n${renderControllers(view.controllers, this.nowMs(), paint)}`);
+    else note(this, "warning: a token for one stack cannot see the controllers");
+  },
+});

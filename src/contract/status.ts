@@ -1,0 +1,74 @@
+// The status of the cluster over HTTP: its problems, and the coordinator's controllers. `problem.ts` is something else: the body of an error.
+
+import { z } from "@hono/zod-openapi";
+import { optional, text, whole } from "./answer-fields.ts";
+import { backupOperationSchema } from "./backups.ts";
+import { controllerStatusSchema } from "./controllers.ts";
+import { endpoint } from "./endpoint.ts";
+import type { Of } from "./of.ts";
+import { failureCauseSchema } from "./services.ts";
+
+const subjectSchema = z
+  .object({
+    kind: z.enum(["node", "service", "job", "volume", "certificate", "controller"]),
+    id: text,
+    name: text,
+    stack: optional(text),
+  })
+  .openapi("ProblemSubject");
+
+function problem<const Kind extends string, Fields extends z.ZodRawShape>(kind: Kind, fields: Fields) {
+  return z.object({
+    /** It stays the same while the problem lasts, also if its severity or its texts change. */
+    id: text,
+    kind: z.literal(kind),
+    severity: z.enum(["error", "warning"]),
+    subject: subjectSchema,
+    /** Follows the subject's name: "does not run". */
+    summary: text,
+    /** Empty if the summary is all that is known. */
+    reason: text,
+    remedy: text,
+    ...fields,
+  });
+}
+
+const clusterProblemSchema = z
+  .discriminatedUnion("kind", [
+    problem("node_down", { presence: z.enum(["silent", "lost", "confirmed dead"]) }),
+    problem("node_needs_upgrade", {}),
+    problem("node_degraded", {}),
+    problem("node_disk_low", {}),
+    problem("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),
+    problem("job_blocked", { cause: failureCauseSchema, taskId: text }),
+    problem("job_failed", { run: whole }),
+    problem("volume_node_removed", { nodes: z.array(text) }),
+    problem("volume_move_failed", {}),
+    problem("volume_copy_failed", {}),
+    problem("volume_backup_failed", { operation: backupOperationSchema }),
+    problem("volume_backup_overdue", { operation: backupOperationSchema }),
+    problem("certificate_not_issued", {}),
+    problem("certificate_expiring", {}),
+    problem("controller_failing", { failures: whole }),
+  ])
+  .openapi("ClusterProblem");
+/** Programs decide by `kind` and the fields of that kind. The texts are for people, and may change. */
+export type ClusterProblem = Of<typeof clusterProblemSchema>;
+
+export const clusterProblemsSchema = z.array(clusterProblemSchema);
+
+const statusSchema = z
+  .object({
+    /** The stack that the caller's token is limited to. Then `problems` has only those of that stack, and `controllers` is empty. */
+    stack: optional(text),
+    problems: clusterProblemsSchema,
+    controllers: z.array(controllerStatusSchema),
+  })
+  .openapi("Status");
+export type StatusView = Of<typeof statusSchema>;
+
+export const getStatus = endpoint("GET /v1/status", {
+  summary: "The problems of the cluster, errors first, and each controller with its last result",
+  access: "read",
+  answer: statusSchema,
+});

@@ -1,0 +1,22 @@
+// The problem of a controller that keeps failing. Pure.
+
+import type { ControllerStatus } from "../../contract/controllers.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { problemOf, subjectOf } from "./problem.ts";
+
+/** Controllers retry by themselves, so one or two failures need nobody's attention. */
+const MIN_FAILURES = 3;
+
+export function controllerProblems({ name, lastRun, failures }: ControllerStatus): readonly ClusterProblem[] {
+  if (failures < MIN_FAILURES) return [];
+  return [
+    problemOf(subjectOf("controller", { id: name, name }), {
+      kind: "controller_failing",
+      severity: "error",
+      summary: `has failed ${failures} times in a row`,
+      reason: lastRun?.error ?? "",
+      remedy: "Read the coordinator's log and remove the cause; the controller tries again by itself.",
+      failures,
+    }),
+  ];
+}

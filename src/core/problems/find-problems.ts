@@ -1,0 +1,38 @@
+// Works out the problems of the cluster, for `davit status` and the dashboard. It reads the views that the API shows, so that a problem never
+// contradicts a list. Pure.
+
+import type { ControllerStatus } from "../../contract/controllers.ts";
+import type { JobView } from "../../contract/jobs.ts";
+import type { NodeView } from "../../contract/nodes.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import type { TaskView } from "../../contract/tasks.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
+import { controllerProblems } from "./controllers.ts";
+import { nodeProblems } from "./nodes.ts";
+import { compareProblems } from "./order.ts";
+import { jobProblems, serviceProblems } from "./services.ts";
+import { volumeProblems } from "./volumes.ts";
+
+export type ClusterViews = {
+  readonly nodes: readonly NodeView[];
+  readonly services: readonly ServiceView[];
+  readonly tasks: readonly TaskView[];
+  readonly jobs: readonly JobView[];
+  readonly volumes: readonly VolumeView[];
+  readonly certificates: readonly CertificateWithExpiry[];
+  readonly controllers: readonly ControllerStatus[];
+};
+
+export function findProblems(views: ClusterViews, nowMs: number): readonly ClusterProblem[] {
+  const tasksByService = Map.groupBy(views.tasks, ({ serviceId }) => serviceId);
+  return [
+    ...views.nodes.flatMap(nodeProblems),
+    ...views.services.flatMap(serviceProblems),
+    ...views.jobs.flatMap((job) => jobProblems(job, tasksByService.get(job.id) ?? [])),
+    ...views.volumes.flatMap(volumeProblems),
+    ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
+    ...views.controllers.flatMap(controllerProblems),
+  ].sort(compareProblems);
+}

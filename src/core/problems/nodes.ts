@@ -1,0 +1,52 @@
+// The problems of a node. Pure.
+
+import type { NodeView } from "../../contract/nodes.ts";
+import type { ClusterProblem } from "../../contract/status.ts";
+import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+
+const LOW_DISK_FRACTION = 0.05;
+
+/** A node that is down has only that problem, because everything else that it reported may be out of date. */
+export function nodeProblems(node: NodeView): readonly ClusterProblem[] {
+  const down = downProblem(node);
+  return (down === undefined ? [degradedProblem(node), diskProblem(node)] : [down])
+    .filter((details) => details !== undefined)
+    .map((details) => problemOf(subjectOf("node", node), details));
+}
+
+function downProblem({ name, presence, message, needsUpgrade }: NodeView): ProblemDetails | undefined {
+  if (presence === "ready" || presence === "joining") return undefined;
+  const common = {
+    severity: presence === "silent" ? "warning" : "error",
+    summary: `is ${presence}`,
+    reason: message,
+  } as const;
+  if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...common, remedy: "Run davit upgrade." };
+  const remedy =
+    presence === "confirmed dead"
+      ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
+      : `Check that the host runs and answers SSH. If it is gone for good, run davit node confirm-dead ${name}.`;
+  return { kind: "node_down", ...common, remedy, presence };
+}
+
+function degradedProblem({ name, presence, message }: NodeView): ProblemDetails | undefined {
+  if (presence !== "ready" || message === "") return undefined;
+  return {
+    kind: "node_degraded",
+    severity: "warning",
+    summary: "has a problem",
+    reason: message,
+    remedy: `Remove the cause on the host. davit node check ${name} tests its network.`,
+  };
+}
+
+function diskProblem({ measured }: NodeView): ProblemDetails | undefined {
+  if (measured === undefined || measured.diskFreeBytes >= measured.diskTotalBytes * LOW_DISK_FRACTION) return undefined;
+  return {
+    kind: "node_disk_low",
+    severity: "warning",
+    summary: "has a nearly full disk",
+    reason: `less than ${LOW_DISK_FRACTION * 100} % are free`,
+    remedy: "Delete data on the host, or enlarge its disk.",
+  };
+}

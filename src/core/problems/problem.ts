@@ -1,0 +1,18 @@
+// Builds a problem from its subject and its details, and gives it an ID that stays the same while the problem lasts.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+
+export type Subject = ClusterProblem["subject"];
+
+type DetailsOf<Problem> = Problem extends unknown ? Omit<Problem, "id" | "subject"> : never;
+export type ProblemDetails = DetailsOf<ClusterProblem>;
+
+export function subjectOf(kind: Subject["kind"], { id, name, stack }: Omit<Subject, "kind">): Subject {
+  return { kind, id, name, ...(stack === undefined ? {} : { stack }) };
+}
+
+/** `variant` tells problems apart where one subject can have several of a kind. */
+export function problemOf(subject: Subject, details: ProblemDetails, variant?: string): ClusterProblem {
+  const id = [details.kind, subject.id, ...(variant === undefined ? [] : [variant])].join(":");
+  return { id, subject, ...details };
+}

@@ -1,0 +1,78 @@
+// The problems of a volume: data on a removed node, and moves, second copies and backups that fail. Pure.
+
+import type { ClusterProblem } from "../../contract/status.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+
+const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
+
+export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
+  const subject = subjectOf("volume", volume);
+  return [removedNodeProblem(volume), moveProblem(volume), copyProblem(volume), ...backupProblems(volume)]
+    .filter((details) => details !== undefined)
+    .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
+}
+
+function removedNodeProblem({ name, removedNodes: nodes = [] }: VolumeView): ProblemDetails | undefined {
+  if (nodes.length === 0) return undefined;
+  return {
+    kind: "volume_node_removed",
+    severity: "warning",
+    summary: "has data on a removed node",
+    reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
+    remedy: `To use the data, add the host again with davit node add. To give it up, run davit volume forget ${name}.`,
+    nodes,
+  };
+}
+
+/** A transfer without a source node puts uploaded data in place. */
+function moveProblem({ name, transfer }: VolumeView): ProblemDetails | undefined {
+  if (transfer?.message === undefined) return undefined;
+  const { from, to, message } = transfer;
+  const cancel = from === undefined ? "" : ` To cancel the move, run davit volume move ${name} ${from}.`;
+  return {
+    kind: "volume_move_failed",
+    severity: "warning",
+    summary: from === undefined ? `cannot take its new data on ${to}` : `cannot move from ${from} to ${to}`,
+    reason: message,
+    remedy: `Remove the cause; davit tries again by itself.${cancel}`,
+  };
+}
+
+function copyProblem({ copy }: VolumeView): ProblemDetails | undefined {
+  if (copy?.message === undefined) return undefined;
+  return {
+    kind: "volume_copy_failed",
+    severity: "warning",
+    summary: `cannot ${copy.at === undefined ? "create" : "update"} its second copy on ${copy.node}`,
+    reason: copy.message,
+    remedy: "Remove the cause; davit tries again by itself.",
+  };
+}
+
+function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
+  const failed = (backup?.failures ?? []).map(({ kind: operation, message }): ProblemDetails => ({
+    kind: "volume_backup_failed",
+    severity: "warning",
+    summary: `has a failed ${OPERATION_NOUNS[operation]}`,
+    reason: message,
+    remedy:
+      operation === "restore"
+        ? "Remove the cause, then repeat the command davit volume restore."
+        : `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`,
+    operation,
+  }));
+  if (backup?.run?.isOverdue !== true) return failed;
+  const { kind: operation, message = "it has not ended" } = backup.run;
+  return [
+    ...failed,
+    {
+      kind: "volume_backup_overdue",
+      severity: "warning",
+      summary: `has an overdue ${OPERATION_NOUNS[operation]}`,
+      reason: message,
+      remedy: "Remove the cause; davit continues by itself.",
+      operation,
+    },
+  ];
+}

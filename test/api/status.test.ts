@@ -1,0 +1,155 @@
+// The problems of the cluster as GET /v1/status, the watch and `davit status` show them.
+
+import { expect, onTestFinished, test } from "vitest";
+import { paintFor } from "../../src/cli/render/color.ts";
+import { renderControllers } from "../../src/cli/render/status.ts";
+import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
+import { createTransport } from "../../src/client/transport.ts";
+import { getStatus } from "../../src/contract/status.ts";
+import type { WatchState } from "../../src/contract/watch.ts";
+import { Harness } from "../cli/harness.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { JOB } from "../fakes/world-model.ts";
+import { furnish } from "./furnish.ts";
+import { collect, deploy, serve, type Serving, until } from "./serving.ts";
+
+/** n2 is lost, shop_web crashes, and no node has the label that blog_db needs. */
+async function troubled(): Promise<Serving & { readonly clock: FakeClock }> {
+  const clock = new FakeClock();
+  const serving = await serve({ clock });
+  const { backend, client } = serving;
+  backend.model.node("n1");
+  backend.model.lose(backend.model.node("n2"));
+  backend.model.broken.add("web:v1");
+  const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
+  const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
+  await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
+  await deploy(
+    client,
+    stackOf("blog", [serviceOf("blog", "db", { replicas: 1, image: "db:1", template: { placement } })]),
+  );
+  backend.run(1_000);
+  return { ...serving, clock };
+}
+
+async function watchProblems({ url }: Serving, token: string): Promise<() => WatchState["problems"][]> {
+  const abort = new AbortController();
+  onTestFinished(() => abort.abort());
+  const transport = createTransport({ kind: "url", url, token }, {});
+  const message = await transport.stream({ method: "GET", path: "/v1/watch", signal: abort.signal });
+  const { got } = collect<ServerEvent>(readEvents(message, abort.signal));
+  await until(() => got.length > 0);
+  return () => got.filter(({ event }) => event === "state").map(({ data }) => (data as WatchState).problems);
+}
+
+test("the status lists nodes before services, and gives the cause of a service's problem as a field", async () => {
+  const { client } = await troubled();
+  const status = await client("GET /v1/status");
+  expect(getStatus.answer.parse(status)).toEqual(status);
+  expect(status.problems).toMatchObject([
+    { kind: "node_down", subject: { kind: "node", name: "n2" }, presence: "lost" },
+    { kind: "service_degraded", subject: { name: "blog_db", stack: "blog" }, cause: "placement" },
+    { kind: "service_degraded", subject: { name: "shop_web" }, cause: "exit", taskId: expect.any(String) as unknown },
+  ]);
+  const { nodes } = await client("GET /v1/services/{ref}/explain", { ref: "blog_db" });
+  expect(nodes.map(({ missingLabel }) => missingLabel)).toEqual([{ name: "disk", value: "ssd" }, undefined]);
+});
+
+test("a job is a problem while its run finds no node, and after its run has failed", async () => {
+  const { client, backend } = await serve();
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "seed", { mode }), job: JOB }]));
+  backend.run(1_000);
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_blocked", cause: "placement" }]);
+  backend.model.node("n1");
+  backend.model.rest();
+  for (const { id } of backend.model.state.task.values())
+    backend.model.status(id, { state: "failed", reason: "exit code 3", exhausted: true });
+  backend.model.rest();
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
+});
+
+test("a user's own certificate becomes a problem two weeks before it expires", async () => {
+  const serving = await serve();
+  await furnish(serving);
+  const { client, backend } = serving;
+  const kinds = async (): Promise<string[]> => (await client("GET /v1/status")).problems.map(({ kind }) => kind);
+  const expiresMs = backend.model.state.certificate.get("mine")?.notAfterMs ?? expect.fail("no certificate");
+  backend.model.nowMs = expiresMs - 15 * 86_400_000;
+  expect(await kinds()).not.toContain("certificate_expiring");
+  backend.model.nowMs = expiresMs - 13 * 86_400_000;
+  expect(await kinds()).toContain("certificate_expiring");
+});
+
+test("a token for one stack sees only the problems of that stack, and no controllers", async () => {
+  const { clientOf } = await troubled();
+  const client = await clientOf("deployer", "shop");
+  expect(await client("GET /v1/status")).toMatchObject({
+    stack: "shop",
+    problems: [{ subject: { name: "shop_web" } }],
+    controllers: [],
+  });
+  const cli = new Harness({ client: await clientOf("deployer", "other") });
+  expect(await cli.run("status", "--verbose")).toBe(0);
+  expect(cli.stdout).toBe("no problems in stack other\n");
+  expect(cli.stderr).toContain("cannot see the controllers");
+});
+
+test("a watch tells when a problem ends, but not a token for another stack", async () => {
+  const serving = await troubled();
+  const { client, backend, clock, tokenOf } = serving;
+  const { problems } = await client("GET /v1/status");
+  const viewer = await watchProblems(serving, await tokenOf("viewer"));
+  const limited = await watchProblems(serving, await tokenOf("deployer", "shop"));
+  await client("DELETE /v1/stacks/{name}", { name: "blog" });
+  backend.changed();
+  await clock.advance(250);
+  await until(() => viewer().length === 2 && limited().length === 2);
+  expect(viewer()).toEqual([
+    { set: problems, removed: [] },
+    { set: [], removed: [problems[1]?.id] },
+  ]);
+  expect(limited()).toEqual([{ set: [problems[2]], removed: [] }, undefined]);
+});
+
+test("davit status prints each problem with its reason and remedy, and controllers only with --verbose", async () => {
+  const { client } = await troubled();
+  const printed = async (...flags: string[]): Promise<string> => {
+    const cli = new Harness({ client });
+    expect(await cli.run("status", ...flags)).toBe(0);
+    return cli.stdout;
+  };
+  expect(await printed()).toMatchInlineSnapshot(`
+    "3 problems
+
+    error: node n2 is lost
+      remedy: Check that the host runs and answers SSH. If it is gone for good, run davit node confirm-dead n2.
+
+    error: service blog_db does not run
+      reason: blog_db.1: 1 node is down; 1 node lacks label disk=ssd
+      remedy: Give a node the label disk=ssd (davit node label NODE disk=ssd), or deploy the service without this constraint.
+
+    error: service shop_web does not run
+      reason: shop_web.1: exit code 1
+      remedy: Read the task's logs, then correct the service's image, command or settings.
+    "
+  `);
+  expect(await printed("--verbose")).toMatch(/\n\nCONTROLLER +STATE +LAST RUN +RESULT\n\S+/);
+  expect(JSON.parse(await printed("--json"))).toEqual(await client("GET /v1/status"));
+});
+
+test("the table of controllers shows when each ran last and why it failed", () => {
+  const at = new Date(0).toISOString();
+  const controllers = [
+    { name: "images", state: "idle", failures: 0 },
+    { name: "planner", state: "running", failures: 0, lastRun: { at, ok: true } },
+    { name: "keys", state: "idle", failures: 4, lastRun: { at, ok: false, error: "the disk\nis full" } },
+  ] as const;
+  expect(renderControllers(controllers, 5_000, paintFor(false))).toMatchInlineSnapshot(`
+    "CONTROLLER  STATE    LAST RUN  RESULT
+    images      idle     -         -
+    planner     running  5 s       ok
+    keys        idle     5 s       failed 4 times: the disk is full"
+  `);
+});

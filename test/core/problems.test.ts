@@ -1,0 +1,108 @@
+// The problems that the coordinator finds in nodes, volumes, certificates and controllers. test/api/status.test.ts covers services and jobs.
+
+import { expect, test } from "vitest";
+import type { ClusterProblem } from "../../src/contract/status.ts";
+import type { VolumeView } from "../../src/contract/volumes.ts";
+import { type ClusterViews, findProblems } from "../../src/core/problems/find-problems.ts";
+import { nodeView } from "../cli/views.ts";
+
+const NOTHING = { nodes: [], services: [], tasks: [], jobs: [], volumes: [], certificates: [], controllers: [] };
+const VOLUME: VolumeView = {
+  id: "v",
+  name: "data",
+  stack: "shop",
+  driver: "local",
+  external: false,
+  nodes: [],
+  index: 1,
+};
+const FULL_DISK = { cpuFraction: 0, memoryUsedBytes: 0, diskFreeBytes: 4, diskTotalBytes: 100 };
+
+function day(number: number): string {
+  return new Date(number * 86_400_000).toISOString();
+}
+
+function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
+  return findProblems({ ...NOTHING, ...views }, 0);
+}
+
+test.each([
+  [{}, []],
+  [{ presence: "joining", message: "not in contact yet" }, []],
+  [{ availability: "drain" }, []],
+  [{ presence: "silent" }, ["warning node_down"]],
+  [{ presence: "lost", measured: FULL_DISK }, ["error node_down"]],
+  [{ presence: "confirmed dead" }, ["error node_down"]],
+  [{ presence: "lost", needsUpgrade: true }, ["error node_needs_upgrade"]],
+  [{ message: "network: no nft", measured: FULL_DISK }, ["warning node_degraded", "warning node_disk_low"]],
+  [{ measured: { ...FULL_DISK, diskFreeBytes: 5 } }, []],
+] as const)("a node with %j has the problems %j", (changes, expected) => {
+  const problems = problemsIn({ nodes: [nodeView("n1", changes)] });
+  expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);
+});
+
+test("the problem of a node keeps its ID from the first silence until the node is confirmed dead", () => {
+  const ids = (["silent", "lost", "confirmed dead"] as const).map(
+    (presence) => problemsIn({ nodes: [nodeView("n1", { presence, message: presence })] })[0]?.id,
+  );
+  expect(new Set(ids)).toEqual(new Set([`node_down:${nodeView("n1").id}`]));
+});
+
+test("each failure of a volume is a problem with its own ID, in the volume's stack", () => {
+  const volume: VolumeView = {
+    ...VOLUME,
+    removedNodes: ["n9"],
+    transfer: { from: "n1", to: "n2", isHeld: false, message: "n2 is full" },
+    copy: { node: "n3", message: "n3 is full" },
+    backup: {
+      failures: (["backup", "verify"] as const).map((kind) => ({ kind, at: day(0), message: `${kind} failed` })),
+      run: { id: "r", kind: "backup", since: day(-1), isOverdue: true, message: "n1 is down" },
+    },
+  };
+  const problems = problemsIn({ volumes: [volume] });
+  expect(problems.map(({ id, reason }) => [id, reason])).toEqual([
+    ["volume_backup_failed:v:backup", "backup failed"],
+    ["volume_backup_failed:v:verify", "verify failed"],
+    ["volume_backup_overdue:v:backup", "n1 is down"],
+    ["volume_copy_failed:v", "n3 is full"],
+    ["volume_move_failed:v", "n2 is full"],
+    ["volume_node_removed:v", "its data is on n9, which was removed"],
+  ]);
+  for (const { subject } of problems) expect(subject).toEqual({ kind: "volume", id: "v", name: "data", stack: "shop" });
+  expect(problems[4]?.remedy).toContain("davit volume move data n1");
+});
+
+test("a volume whose move, second copy and backup are under way has no problem", () => {
+  const volume: VolumeView = {
+    ...VOLUME,
+    transfer: { from: "n1", to: "n2", isHeld: true },
+    copy: { node: "n3" },
+    backup: { run: { id: "r", kind: "backup", since: day(0), message: "it waits for the move" } },
+  };
+  expect(problemsIn({ volumes: [volume] })).toEqual([]);
+});
+
+test("certificates that expire or are not issued are problems, and errors come first", () => {
+  const valid = { state: "valid", hosts: [], index: 1 } as const;
+  const expiresIn = (days: number) => ({ notAfter: day(days), notAfterMs: Date.parse(day(days)) });
+  const certificates = [
+    ...[-1, 13, 15].map((left) => ({ ...valid, source: "own" as const, name: `in ${left}`, ...expiresIn(left) })),
+    { ...valid, source: "acme", name: "fine", ...expiresIn(1) },
+    { ...valid, source: "acme", name: "again", trouble: "no answer" },
+    { ...valid, source: "acme", name: "new", state: "failing", trouble: "no answer" },
+  ] as const;
+  expect(problemsIn({ certificates }).map((each) => `${each.severity} ${each.subject.name} ${each.summary}`)).toEqual([
+    "error in -1 has expired",
+    "error new gets no new certificate",
+    "warning again gets no new certificate",
+    "warning in 13 expires soon",
+  ]);
+});
+
+test("a controller is a problem from its third failure in a row", () => {
+  const lastRun = { at: day(0), ok: false, error: "the disk is full" };
+  const controllers = [2, 3].map((failures) => ({ name: `c${failures}`, state: "idle" as const, lastRun, failures }));
+  expect(problemsIn({ controllers })).toMatchObject([
+    { id: "controller_failing:c3", reason: "the disk is full", failures: 3 },
+  ]);
+});
