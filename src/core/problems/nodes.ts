@@ -8,10 +8,21 @@ const LOW_DISK_FRACTION = 0.05;
 
 /** A node that is down has only that problem, because everything else that it reported may be out of date. */
 export function nodeProblems(node: NodeView): readonly ClusterProblem[] {
-  const down = downProblem(node);
+  const down = refusalProblem(node) ?? downProblem(node);
   return (down === undefined ? [degradedProblem(node), diskProblem(node)] : [down])
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subjectOf("node", node), details));
+}
+
+function refusalProblem({ refusal }: NodeView): ProblemDetails | undefined {
+  if (refusal === undefined) return undefined;
+  return {
+    kind: "node_refuses_coordinator",
+    severity: "error",
+    summary: "refuses this coordinator",
+    reason: refusal,
+    remedy: "Decide which coordinator to keep, and stop the other one.",
+  };
 }
 
 function downProblem({ name, presence, message, needsUpgrade }: NodeView): ProblemDetails | undefined {
