@@ -56,8 +56,9 @@ touch -d "@$since" "$work/since"
 touch "$work/next"
 cd "$path"
 ${DIFFER} >"$work/gone"
-# the directory itself is always sent
-echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - 1))`,
+# the directory itself is always sent, but it counts only if the copy lacks it or differs
+same=0; if cmp -s "$work/there" "$work/here"; then same=1; fi
+echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
     volume,
     work,
     nodeId,

@@ -73,6 +73,18 @@ test("a copy follows its volume: only changes are sent, and until they are compl
   expect(await pass("n2")).toBeGreaterThan(4);
 });
 
+test("the second copy of an empty volume is created, and follows the mode of its folder", async () => {
+  host.sh("cd volumes/data; rm -r _data; mkdir -m 750 _data");
+  await pass();
+  await place("t1", false);
+  expect(host.sh("stat -c %a volumes/copy/_data")).toBe("750");
+  expect(await pass()).toBe(0);
+  host.sh("chmod 700 volumes/data/_data");
+  await pass();
+  await place("t2");
+  expect(host.sh("stat -c %a volumes/copy/_data")).toBe("700");
+});
+
 test("a copy that is killed in the middle, and goes on, is complete in the end; the earlier one is whole at any time", async () => {
   await pass();
   await place("t1", false);

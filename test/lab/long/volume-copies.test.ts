@@ -43,7 +43,9 @@ test("a service whose host is lost starts from the second copy, which shows one 
   const db = { image: kept.image("v1"), command, volumes: ["data:/data"], stop_grace_period: "1s" };
   await coordinator.must(["node", "pause", "n2"]);
   await coordinator.must(["node", "pause", "n3"]);
-  await kept.mustDeploy({ db }, { data: { "x-davit": { copies: 2, copy_every: "1m" } } });
+  const copied = { "x-davit": { copies: 2, copy_every: "1m" } };
+  // the service needs the second copy of its empty volume, too
+  await kept.mustDeploy({ db: { ...db, volumes: ["data:/data", "empty:/empty"] } }, { data: copied, empty: copied });
   const auto = new LabStack(cluster, "auto");
   await auto.mustDeploy({ db }, { data: { "x-davit": { copies: 2, copy_every: "1m", auto_promote: "1h" } } });
   for (const node of ["n2", "n3"]) await coordinator.must(["node", "activate", node]);
