@@ -13,6 +13,7 @@ import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { NodeIngressFigures } from "../core/model/ingress-figures.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
+import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { Usage } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
@@ -124,6 +125,8 @@ export interface Backend {
   receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<number>;
   /** Deletes what was received and is not wanted. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
+  /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
+  checkMove(transfer: VolumeTransfer): Promise<void>;
   /** The backups of a volume, oldest first, as a node reads them from their repository. */
   volumeSnapshots(
     volume: Volume,

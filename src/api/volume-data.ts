@@ -1,6 +1,7 @@
 // The data of a volume over HTTP: a tar archive of any size, out of a node or into one. It passes through as it comes, so that memory stays
 // small.
 
+import type { Command } from "../core/commands/command.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { checkIndex, Draft, type IfMatch } from "../core/commands/draft.ts";
 import { resolveRef } from "../core/commands/resolve.ts";
@@ -14,6 +15,7 @@ import {
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
 import type { Volume } from "../core/model/records.ts";
+import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { State, World } from "../core/model/world.ts";
 import { type ArchiveContents, wholeArchive } from "../core/protocol/whole-archive.ts";
 import type * as contract from "../contract/volumes.ts";
@@ -49,9 +51,21 @@ export function volumeDataHandlers(parts: Parts): DataHandlers {
       requireStack(parts, actor, "volume.move", stack);
       const move = moveVolume({ ref: id, node: body.node, worldOf: worldOf(backend) });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
+      for (const transfer of backend.dryRun(newTransfers(command))) await backend.checkMove(transfer);
       const { result } = await mutate(parts, actor, "volume.move", command);
       return volumeView(backend.world().state, result);
     },
+  };
+}
+
+/** Changes the result of a command to the transfers that it starts. */
+function newTransfers(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    const result = outcome.changes.flatMap((change) =>
+      change.kind === "volumeTransfer" && change.op === "put" ? [change.record] : [],
+    );
+    return { ...outcome, result };
   };
 }
 

@@ -27,6 +27,7 @@ import type { Coordinator } from "./coordinator.ts";
 import type { Joins } from "./nodes/join.ts";
 import type { VolumeBackups } from "./nodes/volume-backups.ts";
 import type { VolumeHosts } from "./nodes/volume-hosts.ts";
+import type { VolumeTransfers } from "./nodes/volume-transfers.ts";
 import type { RefusalLog } from "./refusal-log.ts";
 
 export type BackendInput = {
@@ -40,6 +41,7 @@ export type BackendInput = {
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
   readonly volumes: Pick<VolumeHosts, "sizes" | "read" | "receive" | "discard">;
+  readonly transfers: Pick<VolumeTransfers, "checkMove">;
   readonly backups: Pick<VolumeBackups, "snapshots">;
   /** Why the host of a removed node is not clean yet. */
   readonly cleaningMessageOf: (id: NodeId) => string;
@@ -145,7 +147,10 @@ function sealCertificate(
   return { ...rest, sealedPem: seal(pem) };
 }
 
-type VolumeCalls = Pick<Backend, "volumeSizes" | "volumeSnapshots" | "readVolume" | "receiveVolume" | "discardVolume">;
+type VolumeCalls = Pick<
+  Backend,
+  "volumeSizes" | "volumeSnapshots" | "readVolume" | "receiveVolume" | "discardVolume" | "checkMove"
+>;
 
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
@@ -153,6 +158,7 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     volumeSnapshots: (volume, through) => input.backups.snapshots(volume.id, through),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
     receiveVolume: (id, volume, archive) => input.volumes.receive(nodeOf(input, id), volume, archive),
+    checkMove: (transfer) => input.transfers.checkMove(transfer),
     discardVolume: (id, volume) => input.volumes.discard(nodeOf(input, id), volume),
   };
 }

@@ -231,6 +231,9 @@ export type Placing = {
 /** A file beside the data of a copy: when the volume was as the copy is, and on which node. */
 export const SINCE = "davit-since";
 
+/** A file beside the data of a volume, with the id of the transfer that put the data there. */
+export const TRANSFER_MARK = "davit-transfer";
+
 /** What the script says when there is nothing to put in place. */
 export const DATA_GONE = "the new data is not there any more";
 
@@ -249,11 +252,11 @@ shift 4
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
 target=$(place "$volume" 2>/dev/null) || { docker volume create "$@" "$volume" >/dev/null; target=$(place "$volume"); }
-mark=\${target%/*}/davit-transfer
+mark=\${target%/*}/${TRANSFER_MARK}
 aside=\${target%/*}/davit-old
 if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then
   if [ -d "$target" ]; then
-    if [ "$replaces" = no ] && [ -n "$(ls -A "$target")" ]; then
+    if [ "$replaces" = no ] && [ "$(cat "$mark" 2>/dev/null)" != "$transfer" ] && [ -n "$(ls -A "$target")" ]; then
       echo "there is data in a volume $volume already, which is not from this cluster: delete or rename it" >&2; exit 1
     fi
     rm -rf "$aside"

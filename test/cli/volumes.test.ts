@@ -163,6 +163,20 @@ test("an export that fails in the middle says why", async () => {
   expect(cli.stderr).toContain("cannot export shop_data: tar: ./one: Read error");
 });
 
+test("a move that a node refuses is not started, also with --detach", async () => {
+  const { backend, client } = await serve();
+  for (const name of ["n1", "n2"]) join(backend, name);
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
+  backend.run(10_000);
+  backend.refuseMove = () => {
+    throw new DavitError("conflict", "the target has other data");
+  };
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "move", "shop_data", "--detach")).not.toBe(0);
+  expect(cli.stderr).toContain("the target has other data");
+  expect(backend.model.state.volumeTransfer.size).toBe(0);
+});
+
 test("a drain says which services stop with their data, and moves their volumes first when it is told to", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);

@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { VolumeTransfers } from "../../src/coordinator/nodes/volume-transfers.ts";
 import { moveVolume } from "../../src/core/commands/volume-transfers.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
 import type { State, World } from "../../src/core/model/world.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -19,6 +20,11 @@ class Story {
   readonly done: string[] = [];
   /** Whether each copy that was put in place was made while no task had the volume. */
   isClean = true;
+  /** How often the service was stopped, and when the last step was tried. */
+  stops = 0;
+  readonly placedAtMs: number[] = [];
+  hasStagedData = false;
+  failing: { check?: Error; copy?: Error; place?: Error } = {};
   readonly #fates: Fate[];
   readonly context = controllerContext(this.clock, this.shop.world);
   #part: VolumeTransfers;
@@ -44,9 +50,20 @@ class Story {
     };
     const part = new VolumeTransfers(this.context, {
       hosts: {
-        copy: (_from, _to, _volume, isLast) => call(isLast ? "copy last" : "copy"),
-        place: () => call("place"),
-        discard: async () => undefined,
+        checkMove: async () => {
+          if (this.failing.check !== undefined) throw this.failing.check;
+        },
+        copy: async (_from, _to, _volume, isLast) => {
+          this.hasStagedData = true;
+          if (this.failing.copy !== undefined) throw this.failing.copy;
+          await call(isLast ? "copy last" : "copy");
+        },
+        place: async () => {
+          this.placedAtMs.push(this.clock.bootMs());
+          if (this.failing.place !== undefined) throw this.failing.place;
+          await call("place");
+        },
+        discard: async () => void (this.hasStagedData = false),
         tidy: async () => undefined,
       },
     });
@@ -54,11 +71,22 @@ class Story {
     return part;
   }
 
+  move(node: string): void {
+    this.shop.run(moveVolume({ ref: "data", node, worldOf: this.worldOf }));
+    this.context.notify();
+  }
+
+  get events(): readonly string[] {
+    return this.context.events.map(({ type, message }) => `${type}: ${message}`);
+  }
+
   /** Lets hosts and the planner work until nothing is on its way; false if that never comes. */
-  async run(): Promise<boolean> {
+  async run(stepMs = 70_000): Promise<boolean> {
     for (let turn = 0; turn < 60; turn++) {
-      await this.clock.advance(70_000);
+      await this.clock.advance(stepMs);
+      const wasRunning = this.shop.place === this.shop.home;
       this.shop.go();
+      if (wasRunning && this.shop.place !== this.shop.home) this.stops += 1;
       this.context.notify();
       if (this.shop.world.state.volumeTransfer.size === 0) return true;
     }
@@ -66,7 +94,7 @@ class Story {
   }
 }
 
-test("a volume arrives after any failures and new starts, copied for the last time while no task had it", async () => {
+test("a move arrives in spite of failures and restarts, or is given up after three failed stops", async () => {
   const fates = fc.array(fc.constantFrom<Fate>("works", "fails", "dies"), { maxLength: 8 });
   await fc.assert(
     fc.asyncProperty(fates, async (given) => {
@@ -75,9 +103,51 @@ test("a volume arrives after any failures and new starts, copied for the last ti
       shop.run(moveVolume({ ref: "data", node: shop.other, worldOf: story.worldOf }));
       expect(await story.run()).toBe(true);
       shop.go();
-      expect([shop.place, story.isClean]).toEqual([shop.other, true]);
+      const isGivenUp = story.events.some((event) => event.includes("given up after 3 failures"));
+      expect([shop.place, story.isClean]).toEqual([isGivenUp ? shop.home : shop.other, true]);
+      if (isGivenUp) return expect(given.filter((fate) => fate === "fails").length).toBeGreaterThanOrEqual(3);
       expect(story.done.slice(-2)).toEqual(["copy last", "place"]);
     }),
     { seed: 7, numRuns: 25 },
   );
+});
+
+test("a move whose last step keeps failing waits longer each time, gives up after three tries and leaves no data behind", async () => {
+  const story = new Story([]);
+  const { shop } = story;
+  story.failing.place = new Error("the file system is read-only");
+  story.move(shop.other);
+  expect(await story.run(200)).toBe(true);
+  await story.run();
+  const [first = 0, second = 0, third = 0] = story.placedAtMs;
+  expect([story.placedAtMs.length, story.stops]).toEqual([3, 3]);
+  expect(third - second).toBeGreaterThan(second - first + 500);
+  expect([shop.place, story.hasStagedData]).toEqual([shop.home, false]);
+  expect(story.events).toEqual([
+    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
+    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
+    "volume.transfer_ended: move of volume data: given up after 3 failures: the file system is read-only",
+  ]);
+});
+
+test("a move ends without stopping the service if other data has appeared on the target while it was copied", async () => {
+  const story = new Story([]);
+  const { shop } = story;
+  story.failing.check = new DavitError("conflict", "the target has other data");
+  story.move(shop.other);
+  expect(await story.run()).toBe(true);
+  expect([shop.place, story.stops, story.hasStagedData]).toEqual([shop.home, 0, false]);
+  expect(story.events).toEqual(["volume.transfer_ended: move of volume data: the target has other data"]);
+});
+
+test("a move that is cancelled between two tries leaves no data on the target", async () => {
+  const story = new Story([]);
+  const { shop, clock } = story;
+  story.failing.copy = new Error("no space left on device");
+  story.move(shop.other);
+  await clock.advance(10_000);
+  expect([story.hasStagedData, story.events.length]).toEqual([true, 1]);
+  story.move(shop.home);
+  await clock.advance(10);
+  expect([story.hasStagedData, story.stops]).toEqual([false, 0]);
 });

@@ -74,6 +74,8 @@ class Surroundings {
   sizeOf: (node: string, volume: string) => number = () => 4_096;
   /** What reading a volume throws after its data. */
   readFailure: DavitError | undefined;
+  /** Throws what the nodes have against a move. */
+  refuseMove: () => void = () => undefined;
   /** Backups that a volume has. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number }[] = () => [];
   /** What a node's ingress has counted. */
@@ -153,7 +155,7 @@ class Surroundings {
   /** Calls to agents, and work on hosts. */
   get hosts(): Pick<
     BackendInput,
-    "joins" | "upgrades" | "calls" | "volumes" | "backups" | "cleaningMessageOf" | "shell"
+    "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleaningMessageOf" | "shell"
   > {
     const work = (report: (progress: JoinProgress) => void): void => {
       for (const progress of this.joinSteps) report(progress);
@@ -204,6 +206,7 @@ class Surroundings {
         },
         discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },
+      transfers: { checkMove: async () => this.refuseMove() },
       backups: { snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? "") },
       cleaningMessageOf: () => "",
       shell: async ({ id, name }) => {

@@ -100,6 +100,7 @@ export async function openRecorded(release: string): Promise<Opened> {
     upgrades: nowhere,
     calls: nowhere,
     volumes: nowhere,
+    transfers: nowhere,
     backups: nowhere,
     cleaningMessageOf: () => "",
     shell: unreachable,

@@ -131,3 +131,14 @@ test("an archive is unpacked over nothing of an earlier try", async () => {
   expect(sh("ls volumes/incoming/_data")).toBe("one");
   expect(existsSync(join(root, "volumes/data"))).toBe(false);
 });
+
+test("a second try of a move replaces the data that its first try put in place, and another move does not", async () => {
+  const place = (transferId: string, content: string): Promise<Buffer> => {
+    sh(`mkdir -p volumes/incoming/_data; echo ${content} > volumes/incoming/_data/file`);
+    return run(placeArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));
+  };
+  await place("t1", "first");
+  await place("t1", "second");
+  await expect(place("t2", "third")).rejects.toThrow("there is data in a volume data already");
+  expect(sh("cat volumes/data/_data/file")).toBe("second");
+});

@@ -67,7 +67,7 @@ type HostWorkInput = Links &
 
 type HostWork = Pick<
   BackendInput,
-  "joins" | "upgrades" | "calls" | "volumes" | "backups" | "cleaningMessageOf" | "shell"
+  "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleaningMessageOf" | "shell"
 > & {
   /** Commands as root, through the node's agent. */
   readonly commands: (node: Node) => HostCommands;
@@ -83,6 +83,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
   const deletions = createVolumeDeletions(input, agentShell);
   const hosts = waysToVolumes(input, agents);
   const volumes = createVolumeHosts(hosts);
+  const transfers = new VolumeTransfers(context, { hosts: volumes });
   const backups = createVolumeBackups(input, createResticHosts(hosts));
   return {
     joins: new Joins({
@@ -94,6 +95,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),
     volumes,
+    transfers,
     backups,
     cleaningMessageOf: (id) => removedHosts.messageOf(id),
     shell: (node) => links.shell(node),
@@ -101,7 +103,7 @@ export function createHostWork(input: HostWorkInput): HostWork {
     controllers: [
       removedHosts,
       deletions,
-      new VolumeTransfers(context, { hosts: volumes }),
+      transfers,
       backups,
       new VolumeCopies(context, { hosts: createCopyHosts(hosts) }),
       new ImageCollector(context, blobs),

@@ -6,6 +6,7 @@ import type { Node, Volume } from "../../core/model/records.ts";
 import { withEndOnSuccess } from "../../core/protocol/whole-archive.ts";
 import { textOf } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
+import { checkMove, type MoveCheck } from "../../ssh/check-move.ts";
 import { volumeSizes } from "../../ssh/host-volumes.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import {
@@ -38,6 +39,13 @@ export type VolumeHosts = {
    * in the end.
    */
   readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean) => Promise<void>;
+  /** Rejects with `conflict` if something on one of the nodes would make the last step of the move fail. */
+  readonly checkMove: (
+    from: Node,
+    to: Node,
+    volume: Volume,
+    transfer: Pick<MoveCheck, "transferId" | "replaces">,
+  ) => Promise<void>;
   /** Puts the data that has arrived in the volume's place. */
   readonly place: (
     node: Node,
@@ -90,11 +98,20 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
       await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(incoming) });
       await drain(isLast ? stream(from, verifyArgv(pass), arrived()) : stream(from, arrivedArgv(pass.work)));
     },
+    checkMove: (from, to, { name, labels }, transfer) =>
+      checkMove({
+        ...transfer,
+        from: { name: from.name, shell: shell(from) },
+        to: { name: to.name, shell: shell(to) },
+        volume: name,
+        labels,
+      }),
     place: async (node, { id, name, labels }, how) => {
       const allLabels = { ...labels, "davit.cluster": clusterId };
       await drain(stream(node, placeArgv({ ...how, incoming: incomingName(id), volume: name, labels: allLabels })));
     },
-    discard,
+    // an upload in progress uses the same staging volume
+    discard: async (node, volume) => (receiving.has(volume.id) ? undefined : await discard(node, volume)),
     tidy: (from, { id }) => drain(stream(from, forgetArgv(workOf(id)))).catch(() => undefined),
   };
 }

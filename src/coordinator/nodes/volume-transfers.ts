@@ -9,7 +9,8 @@ import {
   transferFailed,
   type TransferStage,
 } from "../../core/commands/volume-transfers.ts";
-import { reasonOf } from "../../core/model/errors.ts";
+import { transferOf } from "../../core/facts/volume-transfers.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
@@ -23,11 +24,13 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransfersInput = {
-  readonly hosts: Pick<VolumeHosts, "copy" | "place" | "discard" | "tidy">;
+  readonly hosts: Pick<VolumeHosts, "checkMove" | "copy" | "place" | "discard" | "tidy">;
 };
 
 export class VolumeTransfers extends Controller {
   readonly #input: VolumeTransfersInput;
+  /** Transfers whose temporary data is still to be deleted, with their volumes, which may be removed meanwhile. */
+  readonly #unfinished = new Map<string, { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }>();
 
   constructor(context: ControllerContext, input: VolumeTransfersInput) {
     super(context, { name: "volume-transfers", wakeOn: "any change" });
@@ -36,54 +39,104 @@ export class VolumeTransfers extends Controller {
 
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
-    for (const transfer of queue.state.volumeTransfer.values()) {
-      const stage = stageOf(worldOf(queue.state), transfer);
-      if (stage.kind !== "wait")
-        this.jobs.run(transfer.id, () => this.#runStage(queue.state, transfer, stage), stage.kind);
+    const { state } = queue;
+    for (const [id, { transfer, volumes }] of this.#unfinished) {
+      if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
+      if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
+        this.jobs.run(`clean up ${id}`, () => this.#cleanUp(transfer, volumes));
+    }
+    for (const transfer of state.volumeTransfer.values()) {
+      const { id } = transfer;
+      if (!this.#unfinished.has(id)) this.#unfinished.set(id, { transfer, volumes: volumesOf(state, transfer) });
+      const stage = stageOf(worldOf(state), transfer);
+      if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
+        this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
     }
     return undefined;
   }
 
-  async #runStage(state: State, transfer: VolumeTransfer, stage: TransferStage): Promise<Retry | undefined> {
+  /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
+  async checkMove(transfer: VolumeTransfer): Promise<void> {
+    const { state } = this.context.queue;
+    const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+    if (from === undefined || to === undefined) return;
+    for (const volume of volumesOf(state, transfer))
+      await this.#input.hosts.checkMove(from, to, volume, {
+        transferId: transfer.id,
+        replaces: hasData(state, volume, to),
+      });
+  }
+
+  /** True while a job of an ended transfer still works on the temporary data of one of these volumes. */
+  #overlapsEndedTransfer({ id, volumeIds }: VolumeTransfer): boolean {
+    return [...this.#unfinished].some(
+      ([otherId, { transfer }]) =>
+        otherId !== id &&
+        transfer.volumeIds.some((volumeId) => volumeIds.includes(volumeId)) &&
+        (this.jobs.isRunning(otherId) || this.jobs.isRunning(`clean up ${otherId}`)),
+    );
+  }
+
+  async #runStage(transfer: VolumeTransfer, stage: TransferStage): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     const { id } = transfer;
     try {
-      await this.#take(state, transfer, stage);
+      await this.#execute(transfer, stage);
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
       log.warn("data of a volume has not arrived yet", { transfer: id, reason });
       const isGone = transfer.from === undefined && reason.includes(DATA_GONE);
       await queue.commit(isGone ? endTransfer(id, reason) : transferFailed(id, reason));
-      return isGone ? undefined : { reason };
+      return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
     }
   }
 
-  async #take(state: State, transfer: VolumeTransfer, stage: TransferStage): Promise<void> {
+  async #execute(transfer: VolumeTransfer, stage: TransferStage): Promise<void> {
     const { queue, clock, worldOf } = this.context;
     const { hosts } = this.#input;
+    const { state } = queue;
     const { id } = transfer;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
-    const volumes = transfer.volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? []);
+    const volumes = volumesOf(state, transfer);
     if (stage.kind === "end" || to === undefined) {
       await queue.commit(endTransfer(id, stage.kind === "end" ? stage.why : "ended"));
     } else if (stage.kind === "release") {
       throw new Error(stage.why);
     } else if (stage.kind === "copy" && from !== undefined) {
       await this.#copyWhileRunning(id, from, to, volumes);
-      await queue.commit(holdTransfer(id, worldOf, clock.nowMs()));
+      // copying may take hours, so the check of the command that started the move is repeated
+      const refusal = await this.#refusalOf(transfer);
+      await queue.commit(refusal === undefined ? holdTransfer(id, worldOf, clock.nowMs()) : endTransfer(id, refusal));
     } else {
       if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
       for (const volume of volumes)
         await hosts.place(to, volume, { transferId: id, replaces: hasData(state, volume, to) });
       await queue.commit(transferArrived(id));
     }
-    if (this.context.queue.state.volumeTransfer.has(id)) return;
-    // it has arrived, or was given up meanwhile
-    for (const volume of volumes) {
-      if (from !== undefined) await hosts.tidy(from, volume);
-      if (to !== undefined) await hosts.discard(to, volume);
+  }
+
+  async #refusalOf(transfer: VolumeTransfer): Promise<string | undefined> {
+    try {
+      await this.checkMove(transfer);
+      return undefined;
+    } catch (error) {
+      if (error instanceof DavitError && error.code === "conflict") return error.message;
+      throw error;
     }
+  }
+
+  /** Deletes the temporary data of a transfer that has arrived, was cancelled or was given up. */
+  async #cleanUp(transfer: VolumeTransfer, volumes: readonly Volume[]): Promise<undefined> {
+    const { state } = this.context.queue;
+    const { hosts } = this.#input;
+    const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+    for (const volume of volumes) {
+      // a later transfer of the volume may already use the same places
+      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.tidy(from, volume);
+      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await hosts.discard(to, volume);
+    }
+    this.#unfinished.delete(transfer.id);
   }
 
   async #copyWhileRunning(id: string, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
@@ -98,6 +151,10 @@ export class VolumeTransfers extends Controller {
       if (clock.bootMs() - startedMs < SHORT_PASS_MS) return;
     }
   }
+}
+
+function volumesOf({ volume }: State, { volumeIds }: VolumeTransfer): readonly Volume[] {
+  return volumeIds.flatMap((id) => volume.get(id) ?? []);
 }
 
 /** What the node has under the volume's name is data of it. */

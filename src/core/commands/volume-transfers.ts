@@ -215,15 +215,26 @@ export function holdTransfer(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
   };
 }
 
-/** A try failed. Services of a volume that moves go on where they were; uploaded data is awaited. */
+/** Each of these failures interrupts the services, so a transfer is given up after this many. */
+const MAX_FAILED_STOPS = 3;
+
+/** Records a failed try. The services of a move start again on the old node; those of an import wait for the next try. */
 export function transferFailed(id: VolumeTransfer["id"], failure: string): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
     const { isHeld, ...rest } = transfer;
-    const isKept = isHeld === true && transfer.from === undefined;
-    if (transfer.failure === failure && (isHeld !== true || isKept)) return unchanged(undefined);
-    return changed({ ...rest, failure, ...(isKept ? { isHeld } : {}) });
+    if (isHeld !== true && transfer.failure === failure) return unchanged(undefined);
+    const failedStops = (transfer.failedStops ?? 0) + (isHeld === true ? 1 : 0);
+    if (failedStops >= MAX_FAILED_STOPS)
+      return endTransfer(id, `given up after ${failedStops} failures: ${failure}`)(state);
+    const staysHeld = isHeld === true && transfer.from === undefined;
+    const draft = new Draft();
+    const record = { ...rest, failure, ...(failedStops > 0 ? { failedStops } : {}), ...(staysHeld ? { isHeld } : {}) };
+    draft.change({ op: "put", kind: "volumeTransfer", record });
+    if (transfer.failure === undefined || isHeld === true)
+      addEvents(draft, state, transfer, "volume.transfer_failed", `a try failed and will be repeated: ${failure}`);
+    return draft.finish(undefined);
   };
 }
 
@@ -285,15 +296,19 @@ export function endTransfer<Result = void>(
   return (state) => {
     const draft = new Draft();
     const transfer = state.volumeTransfer.get(id);
-    if (transfer !== undefined) draft.change({ op: "delete", kind: "volumeTransfer", id });
-    for (const volumeId of transfer?.volumeIds ?? []) {
-      const volume = state.volume.get(volumeId);
-      const what = transfer?.from === undefined ? "import of" : "move of";
-      if (volume !== undefined)
-        draft.event(eventOf(volume, "volume.transfer_ended", `${what} volume ${volume.name}: ${why}`));
+    if (transfer !== undefined) {
+      draft.change({ op: "delete", kind: "volumeTransfer", id });
+      addEvents(draft, state, transfer, "volume.transfer_ended", why);
     }
     return draft.finish(result as Result);
   };
+}
+
+/** Adds one event for each volume of the transfer. */
+function addEvents(draft: Draft, state: State, { volumeIds, from }: VolumeTransfer, type: string, text: string): void {
+  const operation = from === undefined ? "import" : "move";
+  for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
+    draft.event(eventOf(volume, type, `${operation} of volume ${volume.name}: ${text}`));
 }
 
 function eventOf({ id, name }: Volume, type: string, message: string): EventDraft {

@@ -15,4 +15,6 @@ export type VolumeTransfer = {
   readonly isHeld?: true;
   /** Why the last try failed. */
   readonly failure?: string;
+  /** How many tries failed while the services were stopped. Absent: none. */
+  readonly failedStops?: number;
 };

@@ -145,6 +145,13 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
   await lab.on(first, `head -c 20000000 /dev/urandom > ${data}/fixed; echo x > ${logs}/x`);
   const sum = await lab.on(first, `sha256sum ${data}/fixed`);
   let home = cluster.nodes.find((node) => node !== first) ?? "";
+  // other data under the name of one of the volumes: the move is refused, and the service is not stopped
+  const containers = await lab.on(first, "docker ps -q");
+  await lab.on(home, `docker volume create moved_logs && echo leftover > ${logs}/other`);
+  const refused = await shell(`$davit volume move moved_data ${home} --detach`);
+  expect(refused.stderr).toContain(`run docker volume rm moved_logs on ${home}`);
+  expect([refused.exitCode === 0, await lab.on(first, "docker ps -q")]).toEqual([false, containers]);
+  await lab.on(home, "docker volume rm moved_logs");
   expect(await mustShell(`$davit volume move moved_data ${home} 2>&1`)).toContain(
     `volume moved_data moved from ${first} to ${home}`,
   );

@@ -1,0 +1,74 @@
+// Checks both hosts for what would make the last step of a volume move fail. It runs before the services stop, so a refusal causes no outage.
+
+import { dirname } from "node:path/posix";
+import { DavitError } from "../core/model/errors.ts";
+import type { HostCommands } from "../ports/host-shell.ts";
+import { lastLine } from "./host-shell.ts";
+import { listVolumes } from "./host-volumes.ts";
+import { TRANSFER_MARK } from "./volume-scripts.ts";
+
+type Host = { readonly name: string; readonly shell: HostCommands };
+
+export type MoveCheck = {
+  readonly from: Host;
+  readonly to: Host;
+  readonly volume: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly transferId: string;
+  /** The target has older data of this volume, which the move may replace. */
+  readonly replaces: boolean;
+};
+
+/** Rejects with `conflict` if the move cannot succeed, and with another code if a host cannot be asked. */
+export async function checkMove(check: MoveCheck): Promise<void> {
+  const { from, to, volume, labels, replaces } = check;
+  const refusal = (reason: string, wayOut: string): DavitError =>
+    new DavitError("conflict", `cannot move volume ${volume} to ${to.name}: ${reason}`, { wayOut });
+  for (const host of [from, to]) {
+    const containers = await foreignContainers(host, volume);
+    if (containers.length > 0)
+      throw refusal(
+        `container ${containers.join(", ")} on ${host.name} uses it, and davit does not manage that container`,
+        `stop the container on ${host.name}, then move the volume again`,
+      );
+  }
+  if ((await listVolumes(to.shell)).has(volume)) {
+    if (replaces || !(await hasForeignData(check))) return;
+    throw refusal(
+      `${to.name} already has a volume with this name, with data that davit does not manage`,
+      `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on ${to.name}, then move the volume again`,
+    );
+  }
+  // the engine's API accepts such a key, but its command line does not
+  const key = Object.keys(labels).find((name) => /[\s=]/.test(name));
+  if (key !== undefined)
+    throw refusal(
+      `Docker's command line cannot create a volume with the label ${JSON.stringify(key)}`,
+      `run docker volume create ${volume} on ${to.name}, then move the volume again`,
+    );
+}
+
+async function foreignContainers(host: Host, volume: string): Promise<readonly string[]> {
+  const format = '{{.Names}} {{.Label "davit.task"}}';
+  const output = await outputOf(host, ["docker", "ps", "--filter", `volume=${volume}`, "--format", format]);
+  return output
+    .split("\n")
+    .map((line) => line.trim())
+    .filter((line) => line !== "" && !line.includes(" "));
+}
+
+/** Data that an earlier try of the same move has put in place is not foreign. */
+async function hasForeignData({ to, volume, transferId }: MoveCheck): Promise<boolean> {
+  const path = (await outputOf(to, ["docker", "volume", "inspect", "--format", "{{.Mountpoint}}", volume])).trim();
+  const mark = await to.shell.exec(["cat", `${dirname(path)}/${TRANSFER_MARK}`], { root: true });
+  if (mark.stdout === transferId) return false;
+  return (await outputOf(to, ["find", path, "-mindepth", "1", "-print", "-quit"])) !== "";
+}
+
+async function outputOf({ name, shell }: Host, argv: readonly string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await shell.exec(argv, { root: true });
+  if (exitCode === 0) return stdout;
+  throw new DavitError("unavailable", `cannot check the volumes of ${name}: ${lastLine(stderr)}`, {
+    wayOut: `check Docker on ${name}: systemctl status docker`,
+  });
+}
