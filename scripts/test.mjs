@@ -20,6 +20,8 @@ const TOOLS = [
   { name: "types", argv: ["tsc", "--noEmit"] },
   { name: "page types", argv: ["tsc", "--project", "src/dashboard/page"] },
   { name: "unused", argv: ["knip", "--no-progress"] },
+  { name: "test-only", argv: ["knip", "--no-progress", "--production", "--include", "files,exports,types"] },
+  { name: "methods", argv: ["bun", "scripts/unused-methods.ts"] },
 ];
 /** A file of tests belongs to the last one whose folder it is in. Each runs with the commands that it names. */
 const SUITES = [

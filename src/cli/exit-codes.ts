@@ -44,15 +44,3 @@ export function exitCodeOfRun(code: number | string | null | undefined): number 
 
 /** ExitCode.InvalidArgument and ExitCode.UnknownCommand. */
 const UNUSABLE_WORDS: ReadonlySet<number> = new Set([-4, -5]);
-
-/** The meaning of each code, for docs/cli.md. */
-export const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
-  [EXIT.ok, "done"],
-  [EXIT.failed, "failed; the reason is on standard error"],
-  [EXIT.usage, "invalid arguments or input; nothing was changed"],
-  [EXIT.notFound, "not found, or the name or ID is not unique"],
-  [EXIT.conflict, "already exists, in use, or changed by somebody else in the meantime"],
-  [EXIT.unavailable, "the coordinator does not answer, or the command timed out"],
-  [EXIT.notConverged, "the rollout failed, or no node can run a task"],
-  [EXIT.detached, "stopped with Ctrl-C; the change continues in the background"],
-];

@@ -152,7 +152,7 @@ export class Coordinator {
     return this.worldOf(state);
   }
 
-  /** True if the planner has nothing to do until something changes or a planned time comes. */
+  /** True if the planner has nothing to do until something changes or a planned time comes. @internal The simulator checks it. */
   get isAtRest(): boolean {
     return this.#loop.isAtRest;
   }

@@ -191,8 +191,6 @@ export interface ContainerEngine {
   pullImage(reference: string, login: RegistryLogin | undefined, onProgress: (text: string) => void): Promise<void>;
   listImages(): Promise<readonly EngineImage[]>;
   removeImage(reference: string): Promise<void>;
-  /** Names of the containers that publish a host port. */
-  publishersOf(port: number): Promise<readonly string[]>;
   /** Events of containers with the label. Never resolves: it rejects once the connection ends or `signal` aborts, at once where it had aborted before. `onOpen`: from now on nothing is missed. */
   events(label: string, signal: AbortSignal, onOpen: () => void, onEvent: (event: EngineEvent) => void): Promise<never>;
   logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<LogChunk>;

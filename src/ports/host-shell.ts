@@ -24,8 +24,6 @@ export interface HostShell {
   readonly target: string;
   /** Resolves for every exit code; rejects with `ssh_failed` or `timeout`. stdout and stderr are cut at 1 MiB each. */
   exec(argv: readonly string[], options?: ExecOptions): Promise<ExecResult>;
-  /** Writes a file atomically: to a temporary name, mode set, renamed. */
-  upload(path: string, content: Uint8Array, options: { readonly mode: number; readonly root?: boolean }): Promise<void>;
   /** A duplex to a unix socket of the host. */
   dial(socketPath: string): Promise<Duplex>;
   close(): Promise<void>;

@@ -18,6 +18,4 @@ export interface ControlStream {
 export interface AgentDialer<Target> {
   /** Opens the control stream of a node; rejects with `ssh_failed` in words. `via`: through another node's connection. */
   control(target: Target, via?: Target): Promise<ControlStream>;
-  /** Whether the node's SSH server answers with the pinned key through another node: the indirect probe before it counts as lost. */
-  isReachableVia(target: Target, via: Target): Promise<boolean>;
 }

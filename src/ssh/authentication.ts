@@ -43,12 +43,6 @@ export async function prepareAuthentication(target: SshTarget, credentials: Cred
   };
 }
 
-/** The public half of a private key, as an OpenSSH line. Throws `invalid_input`. */
-export function publicKeyLine(privateKey: string): string {
-  const key = readKey(privateKey);
-  return `${key.type} ${key.getPublicSSH().toString("base64")}`;
-}
-
 function tryKey(text: string): ParsedKey | DavitError {
   try {
     return readKey(text);

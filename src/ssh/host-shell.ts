@@ -1,8 +1,7 @@
-// HostShell over one SSH connection: commands, files, streams to unix sockets. Every command line is quoted by quote.ts, and a password for
+// HostShell over one SSH connection: commands and streams to unix sockets. Every command line is quoted by quote.ts, and a password for
 // sudo travels on standard input only.
 
 import { constants } from "node:os";
-import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -15,19 +14,7 @@ import { showTarget } from "./target.ts";
 /** Long enough for what a bootstrap step asks at once; steps that install say their own. */
 export const EXEC_TIMEOUT_MS = 60_000;
 const MAX_OUTPUT_BYTES = 1024 * 1024;
-const UPLOAD_TIMEOUT_MS = 10 * 60_000;
 const SEND_PART_BYTES = 256 * 1024;
-
-/** Writes standard input to "$1" by way of a temporary file. The length is checked: a cut connection looks like an end of input. */
-const UPLOAD_SCRIPT = `set -eu
-umask 077
-trap 'rm -f "$4"' EXIT
-cat > "$4"
-[ "$(wc -c < "$4")" -eq "$3" ] || { echo "the upload was cut short" >&2; exit 1; }
-chmod "$2" "$4"
-sync "$4"
-mv -f "$4" "$1"
-trap - EXIT`;
 
 export type ShellOptions = { readonly rootAccess: RootAccess; readonly sudoPassword?: string };
 
@@ -52,31 +39,6 @@ export class SshHostShell implements HostShell {
       access === "sudo-password" ? Buffer.concat([bytesOf(`${this.#options.sudoPassword ?? ""}\n`), input]) : input;
     const what = `run ${argv[0] ?? ""} on ${this.target}`;
     return await runCommand(this.#connection, quoteArgv(rootArgv(access, argv)), stdin, what, options);
-  }
-
-  async upload(
-    path: string,
-    content: Uint8Array,
-    options: { readonly mode: number; readonly root?: boolean },
-  ): Promise<void> {
-    const temporary = `${path}.${randomBytes(6).toString("hex")}.part`;
-    const argv = [
-      "sh",
-      "-c",
-      UPLOAD_SCRIPT,
-      "upload",
-      path,
-      options.mode.toString(8),
-      String(content.length),
-      temporary,
-    ];
-    const result = await this.exec(argv, {
-      stdin: content,
-      root: options.root ?? false,
-      timeoutMs: UPLOAD_TIMEOUT_MS,
-    });
-    if (result.exitCode !== 0)
-      throw new DavitError("ssh_failed", `cannot write ${path} on ${this.target}: ${lastLine(result.stderr)}`);
   }
 
   dial(socketPath: string): Promise<Duplex> {

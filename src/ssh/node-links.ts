@@ -62,16 +62,6 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     }
   }
 
-  async isReachableVia(target: NodeTarget, via: NodeTarget): Promise<boolean> {
-    try {
-      const connection = await this.#open(target, CONTROL_KEEP_ALIVE, via);
-      connection.close();
-      return true;
-    } catch {
-      return false;
-    }
-  }
-
   /** A stream to the agent's HTTP socket, over the node's bulk connection, which is opened if there is none. For `createConnection` of node:http. */
   async bulkDial(target: NodeTarget): Promise<Duplex> {
     const connection = await this.#bulkConnection(target);

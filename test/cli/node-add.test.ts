@@ -317,7 +317,7 @@ describe("a key with a passphrase", () => {
   }
 
   test.each(["ed25519", "rsa", "ecdsa"])("is unlocked by a question on the terminal: %s", async (type) => {
-    const { publicKeyLine } = await import("../../src/ssh/authentication.ts");
+    const { publicKeyLine } = await import("../ssh/public-key.ts");
     const { path, publicKey } = await locked(type);
     const { cli, requests } = await keyed({ answers: ["wrong", PASSPHRASE] });
     expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);

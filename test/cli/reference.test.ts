@@ -5,9 +5,21 @@ import type { Application } from "@stricli/core";
 import { expect, test } from "vitest";
 import { buildCli } from "../../src/cli/app.ts";
 import type { CliContext } from "../../src/cli/context.ts";
-import { EXIT_MEANINGS } from "../../src/cli/exit-codes.ts";
+import { EXIT } from "../../src/cli/exit-codes.ts";
 import { renderHelp } from "../../src/cli/help.ts";
 import { UP_HELP } from "../../src/coordinator/options.ts";
+
+/** The meaning of each code, for docs/cli.md. */
+const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
+  [EXIT.ok, "done"],
+  [EXIT.failed, "failed; the reason is on standard error"],
+  [EXIT.usage, "invalid arguments or input; nothing was changed"],
+  [EXIT.notFound, "not found, or the name or ID is not unique"],
+  [EXIT.conflict, "already exists, in use, or changed by somebody else in the meantime"],
+  [EXIT.unavailable, "the coordinator does not answer, or the command timed out"],
+  [EXIT.notConverged, "the rollout failed, or no node can run a task"],
+  [EXIT.detached, "stopped with Ctrl-C; the change continues in the background"],
+];
 
 const REFERENCE = join(import.meta.dirname, "../../docs/cli.md");
 

@@ -24,7 +24,7 @@ const restorer = createRestorer({
   dial: () => ({
     close: () => undefined,
     readOld: () => Promise.reject(new Error("no way in")),
-    dialer: { control: () => Promise.reject(new Error("no answer")), isReachableVia: async () => false },
+    dialer: { control: () => Promise.reject(new Error("no answer")) },
   }),
 });
 

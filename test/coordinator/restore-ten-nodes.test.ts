@@ -64,7 +64,6 @@ class Cluster {
       this.#worlds.get(id)?.core.accept(link.agent);
       return link.coordinator;
     },
-    isReachableVia: async () => false,
   };
 
   /** IDs of the running containers, and how many were ever made. */

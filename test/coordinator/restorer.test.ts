@@ -105,7 +105,6 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
           world.core.accept(link.agent);
           return link.coordinator;
         },
-        isReachableVia: async () => false,
       },
     }),
     ...changes,

@@ -277,13 +277,6 @@ export class FakeEngine implements ContainerEngine {
     this.localImages.delete(reference);
   }
 
-  async publishersOf(port: number): Promise<readonly string[]> {
-    this.#enter("publishersOf", String(port));
-    return this.running
-      .filter((container) => container.request?.task.hostPorts.some((own) => own.published === port))
-      .map((container) => container.name);
-  }
-
   events(
     label: string,
     signal: AbortSignal,

@@ -3,7 +3,8 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join as joinPath } from "node:path";
-import { publicKeyLine } from "../../src/ssh/authentication.ts";
+import { publicKeyLine } from "../ssh/public-key.ts";
+import type { NodeLinks, NodeTarget } from "../../src/ssh/node-links.ts";
 import { type Binary, type PackableBinary, packBinary } from "../../src/ssh/bootstrap/binary.ts";
 import { joinHost, type JoinInput, type JoinOutcome } from "../../src/ssh/bootstrap/join-host.ts";
 import type { StepProgress } from "../../src/ssh/bootstrap/steps.ts";
@@ -78,4 +79,11 @@ export async function outcomesOf(request: Parameters<typeof join>[0]): Promise<R
     outcomes[step] = state;
   });
   return outcomes;
+}
+
+/** Whether a control stream to the agent of `target` opens through the node `via`. */
+export async function opensSessionVia(links: NodeLinks, target: NodeTarget, via: NodeTarget): Promise<boolean> {
+  const stream = await links.control(target, via).catch(() => undefined);
+  stream?.close("done");
+  return stream !== undefined;
 }

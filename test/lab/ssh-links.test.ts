@@ -5,7 +5,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { BULK_KEEP_ALIVE, connect, CONTROL_KEEP_ALIVE, type KeepAlive } from "../../src/ssh/connection.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
 import { NodeLinks, type NodeTarget } from "../../src/ssh/node-links.ts";
-import { clusterKey, handshakeLimits, join, lab, newHost, userKey } from "./ssh-lab.ts";
+import { clusterKey, handshakeLimits, join, lab, newHost, userKey, opensSessionVia } from "./ssh-lab.ts";
 
 /** A heartbeat every 2 s and a lease of 6 s leave this much for one round trip. */
 const MAX_ROUND_TRIP_MS = 2_000;
@@ -54,7 +54,9 @@ test("four uploads at once on a slow line leave the control connection responsiv
   const control = await shellOn(node, CONTROL_KEEP_ALIVE);
   const content = new Uint8Array(4_000_000).fill(7);
   const state = { isUploading: true };
-  const uploads = Promise.all([1, 2, 3, 4].map((count) => bulk.upload(`/root/up-${count}`, content, { mode: 0o600 })));
+  const uploads = Promise.all(
+    [1, 2, 3, 4].map((count) => bulk.exec(["dd", `of=/root/up-${count}`], { stdin: content, timeoutMs: 600_000 })),
+  );
   const ended = uploads.finally(() => (state.isUploading = false));
   const roundTripsMs: number[] = [];
   while (state.isUploading) {
@@ -75,14 +77,14 @@ test("a node is reached through another one, with its own host key checked", asy
   const frame = await new Promise((resolve) => stream.onFrame(resolve));
   expect(frame).toMatchObject({ type: "challenge" });
   stream.close("done");
-  expect(await links.isReachableVia({ ...nodeAt(1), hostKey: nodeAt(0).hostKey }, nodeAt(0))).toBe(false);
+  expect(await opensSessionVia(links, { ...nodeAt(1), hostKey: nodeAt(0).hostKey }, nodeAt(0))).toBe(false);
 });
 
 test("a node that is cut from the others is not reachable through them", async () => {
   await lab.cut("linkb");
-  expect(await links.isReachableVia(nodeAt(1), nodeAt(0))).toBe(false);
+  expect(await opensSessionVia(links, nodeAt(1), nodeAt(0))).toBe(false);
   await lab.heal();
-  expect(await links.isReachableVia(nodeAt(1), nodeAt(0))).toBe(true);
+  expect(await opensSessionVia(links, nodeAt(1), nodeAt(0))).toBe(true);
 });
 
 test("a node whose link is cut ends its control stream within a lease and a second", async () => {

@@ -76,7 +76,7 @@ export async function openRecorded(release: string): Promise<Opened> {
     chain,
     epoch,
     fatal,
-    dialer: { control: unreachable, isReachableVia: async () => false },
+    dialer: { control: unreachable },
     signerOf: issuerSigners(opened),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: unreachable,

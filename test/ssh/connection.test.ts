@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { createServer, type Server } from "node:net";
-import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -202,20 +202,6 @@ test("sudo's password is the first line of the input and in no command line", as
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "sudo-password", sudoPassword: "geheim" });
   await shell.exec(["id"], { root: true });
   expect(host.commands).toEqual(["env LC_ALL=C sudo -k -S -p '' -- id"]);
-});
-
-test("an upload is whole, has its mode, and leaves nothing else behind", async () => {
-  const dir = mkdtempSync(join(tmpdir(), "davit-upload-"));
-  const host = await startFakeHost({ authorized: [key.publicKey] });
-  const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
-  const path = join(dir, "a file");
-  const content = new Uint8Array(300_000).map((_, at) => at % 251);
-  await shell.upload(path, content, { mode: 0o640 });
-  expect(new Uint8Array(readFileSync(path))).toEqual(content);
-  expect(statSync(path).mode & 0o777).toBe(0o640);
-  const listed = await shell.exec(["ls", dir]);
-  expect(listed.stdout).toBe("a file\n");
-  rmSync(dir, { recursive: true });
 });
 
 test("a stream to a socket is forwarded where sshd allows it", async () => {

@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { type AddressInfo, connect as connectLocal, createServer, type Socket } from "node:net";
 import { type Connection as ServerConnection, Server, type ServerConnectionListener } from "ssh2";
-import { publicKeyLine } from "../../src/ssh/authentication.ts";
+import { publicKeyLine } from "./public-key.ts";
 import { createKeyPair, type SshKeyPair } from "../../src/ssh/key-pair.ts";
 import type { Credentials, SshTarget } from "../../src/ssh/target.ts";
 

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { publicKeyLine } from "../../src/ssh/authentication.ts";
+import { publicKeyLine } from "./public-key.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";
 
 test("every key that is made can be read again, and gives its own public half", () => {

@@ -7,9 +7,19 @@ import { hostKeyLine } from "../../../src/ssh/host-keys.ts";
 import { NodeLinks, type NodeTarget } from "../../../src/ssh/node-links.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { makeKey, startRelay } from "../../ssh/fake-host.ts";
-import { publicKeyLine } from "../../../src/ssh/authentication.ts";
+import { publicKeyLine } from "../../ssh/public-key.ts";
 import { openNodeAsRoot, updateAgent } from "../../../src/ssh/bootstrap/update-agent.ts";
-import { agentBinary, clusterKey, handshakeLimits, join, lab, newHost, outcomesOf, userKey } from "../ssh-lab.ts";
+import {
+  agentBinary,
+  clusterKey,
+  handshakeLimits,
+  join,
+  lab,
+  newHost,
+  outcomesOf,
+  userKey,
+  opensSessionVia,
+} from "../ssh-lab.ts";
 
 const links = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
 
@@ -75,7 +85,7 @@ describe("a bare host", () => {
     const shell = await links.shell(nodeAt(address, hostKey));
     const result = await shell.exec(["id"]);
     expect(result).toMatchObject({ exitCode: 126, stdout: "" });
-    expect(await links.isReachableVia(nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(true);
+    expect(await opensSessionVia(links, nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(true);
   });
 
   test("an agent that differs is replaced and restarted, and one that is current is left alone", async () => {
@@ -113,7 +123,7 @@ describe("a bare host", () => {
     const stream = await own.control(nodeAt(address, hostKey));
     const frame = await new Promise((resolve) => stream.onFrame(resolve));
     expect(frame).toMatchObject({ type: "challenge" });
-    expect(await own.isReachableVia(nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(false);
+    expect(await opensSessionVia(own, nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(false);
     own.close();
     await lab.on("join", "rm /etc/ssh/sshd_config.d/no.conf; systemctl reload ssh; sleep 1");
   });

@@ -171,14 +171,6 @@ export class EnginePort implements ContainerEngine {
     return this.#look("remove image", () => void this.#machine.images.delete(reference));
   }
 
-  publishersOf(port: number): Promise<readonly string[]> {
-    return this.#look("list publishers", () =>
-      this.#machine.running
-        .filter((box) => box.request?.task.hostPorts.some((own) => own.published === port))
-        .map((box) => box.name),
-    );
-  }
-
   events(
     _label: string,
     signal: AbortSignal,

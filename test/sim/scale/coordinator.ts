@@ -70,7 +70,7 @@ async function begin(agentsSocket: string) {
     hasher,
     nextTick,
     log: createLog("coordinator"),
-    dialer: { control: (node) => dial(agentsSocket, node), isReachableVia: async () => false },
+    dialer: { control: (node) => dial(agentsSocket, node) },
     signerOf: () => signerBy(() => ISSUER.id),
     verifierOf: (jwk) => verifierOf(() => [jwk]),
     newIssuerKey: async () => ISSUER,

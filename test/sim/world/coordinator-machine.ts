@@ -261,10 +261,6 @@ export class CoordinatorMachine implements Station {
   #dialer(life: Life): AgentDialer<Node> {
     return {
       control: (target, via) => this.#dial(life, target, via),
-      isReachableVia: async (target, via) => {
-        (await this.#dial(life, target, via)).close("only looked");
-        return true;
-      },
     };
   }
 

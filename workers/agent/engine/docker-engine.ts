@@ -270,12 +270,6 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     );
   }
 
-  async publishersOf(port: number): Promise<readonly string[]> {
-    const query = { filters: JSON.stringify({ publish: [String(port)] }) };
-    const list = (await this.#http.json("/containers/json", { query, what: "list containers" })) as readonly ListJson[];
-    return list.map((container) => readListed(container).name);
-  }
-
   async events(
     label: string,
     signal: AbortSignal,
