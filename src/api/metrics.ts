@@ -1,6 +1,8 @@
 // Figures in the text format of Prometheus: one family after the other, a line for each service and node. A counter that is lower than before began
 // anew with the service's routes, as the format has it. Pure.
 
+import { engineCondition } from "../core/facts/nodes.ts";
+import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
 import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
 import type { IngressFigures } from "../core/model/ingress-figures.ts";
 import type { World } from "../core/model/world.ts";
@@ -57,9 +59,27 @@ export function renderMetrics(
     nodes.map(({ node, figures }) => ({ figures, labels: { service, node } })),
   );
   const lines = [
-    ...head("davit_node_ready", "gauge", "1 if the node is connected to the coordinator"),
+    ...head(
+      "davit_node_ready",
+      "gauge",
+      "1 if the node is connected to the coordinator and its container engine answers",
+    ),
     ...collected.map(({ node }) =>
-      line("davit_node_ready", { node: node.name }, world.presence.get(node.id) === "ready" ? 1 : 0),
+      line(
+        "davit_node_ready",
+        { node: node.name },
+        world.presence.get(node.id) === "ready" && engineCondition(world.state, node.id) === undefined ? 1 : 0,
+      ),
+    ),
+    ...head("davit_node_condition", "gauge", "1 if the node reported this problem last"),
+    ...collected.flatMap(({ node }) =>
+      CONDITION_NAMES.map((condition) =>
+        line(
+          "davit_node_condition",
+          { node: node.name, condition },
+          world.state.nodeStatus.get(node.id)?.conditions?.[condition] === undefined ? 0 : 1,
+        ),
+      ),
     ),
     ...backupLines(world),
     ...usageLines(world, readings),

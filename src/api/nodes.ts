@@ -10,6 +10,7 @@ import { judgePeer, type PeerMeasurement } from "../core/mesh/judge-peer.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { RemovedNode } from "../core/model/left-on-hosts.ts";
+import { describeCondition } from "../core/model/node-conditions.ts";
 import type { JoiningHostView, JoinProgress, NodeView, PeerCheckView, RemovedNodeView } from "../contract/nodes.ts";
 import type { Node, SshAddress, Task } from "../core/model/records.ts";
 import type { ResourceAmounts } from "../core/model/service-spec.ts";
@@ -194,6 +195,8 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
   const mesh = meshRoutesOf(world.state, node);
+  const engine = world.presence.get(node.id) === "ready" ? status?.conditions?.engine : undefined;
+  const engineTrouble = engine === undefined ? undefined : describeCondition("engine", engine);
   const routesStale = contact.routesBehindMs > WITHDRAWAL_DEADLINE_MS;
   const reservations = tasks
     .filter((task) => !isEnded(world.state.taskStatus.get(task.id)))
@@ -210,7 +213,10 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     availability: node.availability,
     ...maybe("drainUntil", node.drainUntilMs === undefined ? undefined : iso(node.drainUntilMs)),
     presence: presenceOf(world, node),
-    message: messageOf(contact, status?.networkTrouble, world.leaving?.has(node.id) === true),
+    message: [engineTrouble ?? "", messageOf(contact, status?.networkTrouble, world.leaving?.has(node.id) === true)]
+      .filter((text) => text !== "")
+      .join("; "),
+    ...maybe("engineTrouble", engineTrouble),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
     ...maybe("refusal", contact.refusal),
     routesStale,

@@ -4,7 +4,7 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import { heldBack } from "../core/facts/dependencies.ts";
-import { isAnyNodeSilent, lagging } from "../core/facts/nodes.ts";
+import { engineCondition, isAnyNodeSilent, lagging } from "../core/facts/nodes.ts";
 import { RUNS_AGAIN } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import {
@@ -80,7 +80,7 @@ function nameOfRemoved(state: State, serviceId: string): string {
 
 function removal(world: World, tasks: readonly Task[]): Verdict {
   const left = tasks.filter((task) => isHeld(world, task));
-  const unreachable = left.filter((task) => isOnLostNode(world, task));
+  const unreachable = left.filter((task) => cannotBeStopped(world, task));
   if (left.length === unreachable.length) {
     const rest = unreachable.length === 0 ? "" : `; ${removedLater(unreachable.length)}`;
     return { state: "removed", done: true, ok: true, message: `removed${rest}` };
@@ -88,6 +88,13 @@ function removal(world: World, tasks: readonly Task[]): Verdict {
   const stopping = left.length - unreachable.length;
   const message = stopping === 1 ? "1 task is stopping" : `${stopping} tasks are stopping`;
   return { state: "removing", done: false, ok: true, message };
+}
+
+/** Its node is lost, or the node's engine does not answer. */
+function cannotBeStopped(world: World, task: Task): boolean {
+  return (
+    isOnLostNode(world, task) || (task.desired !== "running" && engineCondition(world.state, task.nodeId) !== undefined)
+  );
 }
 
 function removedLater(count: number): string {
@@ -117,7 +124,7 @@ function judge(world: World, counted: Counted, updated: number, tasks: readonly 
   const isFilled =
     updated >= desired &&
     live.length === desired &&
-    !tasks.some((task) => isLeaving(task) && isHeld(world, task) && !isOnLostNode(world, task));
+    !tasks.some((task) => isLeaving(task) && isHeld(world, task) && !cannotBeStopped(world, task));
   const isOver = isOurs && ["watching", "completed", "rolled_back"].includes(rollout.state);
   if (isFilled && isOver && (service.moves ?? []).length === 0) return settled(counted, rollout, waitMonitor);
   const failed = isOver ? lastingFailures(world, counted, rollout) : undefined;

@@ -6,7 +6,15 @@ import { currentVersion } from "../core/commands/versions.ts";
 import { heldBack } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
 import { isHalted } from "../core/facts/rollouts.ts";
-import { hasFailed, isFinished, isHealthy, isImageFailure, isOnLostNode, templateOf } from "../core/facts/tasks.ts";
+import {
+  hasFailed,
+  isFinished,
+  isHealthy,
+  isImageFailure,
+  isOnLostNode,
+  isStranded,
+  templateOf,
+} from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
@@ -22,6 +30,11 @@ type Rule = {
 
 /** A new attempt keeps the reason of the one before until it runs. Rules look at the reason too, so that the hint stays with it. */
 const RULES: readonly Rule[] = [
+  {
+    applies: (task, _, world) => isStranded(world, task),
+    cause: "engine_down",
+    hint: "start or restart Docker on the task's node",
+  },
   {
     applies: (task, _, world) => isOnLostNode(world, task),
     cause: "node_lost",

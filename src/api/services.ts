@@ -194,7 +194,9 @@ function globalNodes(world: World, version: ServiceVersion, live: readonly Task[
       !runsPlatform(placement.platforms, status)
     )
       continue;
-    if (has.has(node.id) || (node.availability === "active" && presence === "ready")) count += 1;
+    const takesTasks =
+      node.availability === "active" && presence === "ready" && status.conditions?.engine === undefined;
+    if (has.has(node.id) || takesTasks) count += 1;
   }
   return count;
 }

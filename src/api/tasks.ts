@@ -2,8 +2,8 @@
 
 import { rebalance } from "../core/commands/rebalance.ts";
 import { resolveRef, resolveService, resolveTask } from "../core/commands/resolve.ts";
-import { lagging } from "../core/facts/nodes.ts";
-import { isOnLostNode, isPresent, taskName } from "../core/facts/tasks.ts";
+import { engineCondition, isLost, lagging } from "../core/facts/nodes.ts";
+import { isEnded, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -113,7 +113,7 @@ export function taskView(world: World, task: Task): TaskView {
     stateAt: iso(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
     attempt: status?.attempt ?? 0,
     reason: reasonFor(world, task, status),
-    ...maybe("healthy", status?.healthy),
+    ...maybe("healthy", status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy),
     ...maybe("exitCode", status?.exitCode),
     ...maybe("nodeId", nodeId),
     ...maybe("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
@@ -132,13 +132,13 @@ export function taskView(world: World, task: Task): TaskView {
 
 /** Before its node has said anything a task is pending or assigned. */
 function stateOf(task: Task, status: TaskStatus | undefined): TaskState {
-  if (status !== undefined) return status.state;
+  if (status !== undefined) return shownState(task, status);
   return task.nodeId === undefined ? "pending" : "assigned";
 }
 
 function reasonFor(world: World, task: Task, status: TaskStatus | undefined): string {
   if (task.waiting !== undefined) return task.waiting;
-  if (task.nodeId !== undefined && isOnLostNode(world, task)) {
+  if (task.nodeId !== undefined && isLost(world, task.nodeId)) {
     const node = world.state.node.get(task.nodeId);
     if (node === undefined) return "its node was removed";
     return node.confirmedDeadAtMs === undefined ? `${node.name} is lost` : `${node.name} is confirmed dead`;
@@ -148,7 +148,11 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
     if (late.length > 0)
       return `stops once it is out of the routes of ${late.map((node) => lateNode(world, node)).join(", ")}`;
   }
-  return status?.reason ?? "";
+  const reason = status?.reason ?? "";
+  const engine = isEnded(status) ? undefined : engineCondition(world.state, task.nodeId);
+  if (engine === undefined) return reason;
+  const where = `${engine.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
+  return reason === "" ? where : `${where}; ${reason}`;
 }
 
 /** "n2 (firewall: nft is not installed)" */

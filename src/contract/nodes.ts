@@ -23,6 +23,8 @@ const nodeSchema = z
     presence: z.enum(["ready", "silent", "lost", "joining", "confirmed dead"]),
     /** A sentence when something is wrong: not in contact, what was tried and what it said; else what is wrong with its network. */
     message: text,
+    /** Why its container engine cannot be used, and what to do. Absent while the engine answers, and while the node is not in contact. */
+    engineTrouble: optional(text),
     /** It is not in contact because its agent does not work with this coordinator: `davit upgrade` solves that. */
     needsUpgrade: optional(z.literal(true)),
     /** It refuses this coordinator, because it has followed another one: the message, with the command that repairs it. */

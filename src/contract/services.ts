@@ -38,6 +38,7 @@ const label = z.object({ name: text, value: text });
 
 export const failureCauseSchema = z.enum([
   "node_lost",
+  "engine_down",
   "placement",
   "not_listening",
   "image",

@@ -38,6 +38,7 @@ const clusterProblemSchema = z
     problem("node_down", { presence: z.enum(["silent", "lost", "confirmed dead"]) }),
     problem("node_needs_upgrade", {}),
     problem("node_refuses_coordinator", {}),
+    problem("node_engine_down", {}),
     problem("node_degraded", {}),
     problem("node_disk_low", {}),
     problem("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),

@@ -148,6 +148,7 @@ export class AgentWorld {
         signer: this.#trust.signer,
         issuerKeys,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, answer: "" } },
+        liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
         portOwners: () => (port) => this.portOwners.get(port),
         wiring: {
           bridgeOptions: async (name) => bridgeOptions(name, this.engineVersion, 1_420),

@@ -154,6 +154,6 @@ describe("what is said of a task", () => {
     );
     await world.clock.advance(300_000);
     const after = world.engine.calls.slice(before);
-    expect(after.filter((call) => !call.startsWith("listContainers"))).toEqual([]);
+    expect(after.filter((call) => !/^(listContainers|ping)/.test(call))).toEqual([]);
   });
 });

@@ -302,7 +302,7 @@ describe("the agent in a storm", () => {
         const { calls } = world.engine;
         const before = calls.length;
         await world.clock.advance(200_000);
-        expect(calls.slice(before).filter((call) => !call.startsWith("listContainers"))).toEqual([]);
+        expect(calls.slice(before).filter((call) => !/^(listContainers|ping)/.test(call))).toEqual([]);
         await world.stop();
       }),
       { numRuns: 150 },

@@ -33,3 +33,30 @@ test("a trouble that is no longer told is over, and so is what a newer agent kne
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("networkTrouble");
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("protocol");
 });
+
+test("an engine outage has one event at each end, and a restart of the agent meanwhile loses no facts", async () => {
+  const world = new WorldModel();
+  const id = world.node("n1");
+  const clock = new FakeClock();
+  const events: string[] = [];
+  const commit = async (build: (state: State) => Draft): Promise<void> => {
+    const draft = build(world.state);
+    applyChanges(world.state, draft.changes);
+    events.push(...(draft.events ?? []).map(({ type }) => type));
+  };
+  const observations = new Observations({ commit } as unknown as CommitQueue, clock, silentLog);
+  const { id: _id, lostAtMs: _lost, ...known } = world.state.nodeStatus.get(id) ?? expect.fail("it has a status");
+  const facts = { ...known, engineLabels: { disk: "ssd" } };
+  const conditions = { engine: { reason: "Docker does not answer" } };
+  const restarted = { ...facts, engineVersion: "", engineLabels: {} };
+  const report = async (told: Parameters<Observations["facts"]>[1]): Promise<unknown> => {
+    observations.facts(id, told);
+    await clock.advance(200);
+    return world.state.nodeStatus.get(id);
+  };
+  const down = await report({ ...facts, conditions });
+  expect(await report({ ...restarted, uncheckedConditions: ["engine"] })).toEqual(down);
+  expect(await report({ ...restarted, conditions })).toEqual(down);
+  expect(await report(facts)).not.toHaveProperty("conditions");
+  expect(events).toEqual(["node.engine_failed", "node.engine_recovered"]);
+});

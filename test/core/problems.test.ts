@@ -35,6 +35,7 @@ test.each([
   [{ presence: "confirmed dead" }, ["error node_down"]],
   [{ presence: "lost", needsUpgrade: true }, ["error node_needs_upgrade"]],
   [{ presence: "lost", refusal: "it followed another coordinator" }, ["error node_refuses_coordinator"]],
+  [{ message: "Docker does not answer", engineTrouble: "Docker does not answer" }, ["error node_engine_down"]],
   [{ message: "network: no nft", measured: FULL_DISK }, ["warning node_degraded", "warning node_disk_low"]],
   [{ measured: { ...FULL_DISK, diskFreeBytes: 5 } }, []],
 ] as const)("a node with %j has the problems %j", (changes, expected) => {

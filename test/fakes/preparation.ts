@@ -27,7 +27,12 @@ export function isOnlyPrepared(live: readonly Task[]): boolean {
 }
 
 /** Whether no old task of a service works or ever did: then all are replaced at once. */
-export function hasNothingToLose(state: State, service: Service, isHealthy: (task: Task) => boolean): boolean {
+export function hasNothingToLose(
+  state: State,
+  service: Service,
+  isHealthy: (task: Task) => boolean,
+  isCounted: (task: Task) => boolean = () => true,
+): boolean {
   const hashOf = (version: number): string | undefined =>
     state.serviceVersion.get(versionKey(service.id, version))?.templateHash;
   // a version that differs in policies or labels alone has the same tasks
@@ -36,6 +41,7 @@ export function hasNothingToLose(state: State, service: Service, isHealthy: (tas
       task.serviceId === service.id &&
       task.desired === "running" &&
       task.withdrawal === undefined &&
+      isCounted(task) &&
       (hashOf(task.specVersion) !== hashOf(service.version) || task.force < service.force),
   );
   const isLost = (task: Task): boolean =>

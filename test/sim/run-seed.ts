@@ -7,7 +7,7 @@ import { HistoryChecks } from "./checks/history-checks.ts";
 import { JobChecks, overdueJobs } from "./checks/job-checks.ts";
 import { LeaseChecks } from "./checks/lease-checks.ts";
 import { LastingCheck } from "./checks/lasting-check.ts";
-import { ABANDONED_SLOT } from "./checks/loss-checks.ts";
+import { ABANDONED_SLOT, STRANDED_SLOT } from "./checks/loss-checks.ts";
 import { MoveChecks } from "./checks/move-checks.ts";
 import { NetworkChecks } from "./checks/network-checks.ts";
 import { PlanChecks } from "./checks/plan-checks.ts";
@@ -128,6 +128,7 @@ class Run {
     this.#actLater(drawn.actEveryMs);
     this.#lookLater(universe.chance.fork("looks"), [
       new LastingCheck(this.#findings, this.cluster, ABANDONED_SLOT),
+      new LastingCheck(this.#findings, this.cluster, STRANDED_SLOT),
       new LastingCheck(this.#findings, this.cluster, NEEDLESS_WAIT),
     ]);
   }

@@ -27,6 +27,7 @@ import { EpochKeeper } from "./session/epoch-keeper.ts";
 import { type IssuerKeys, IssuerTime } from "./session/issuer.ts";
 import { LeaseKeeper } from "./session/lease-keeper.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./session/shared.ts";
+import { EngineOutage } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineWorker } from "./tasks/engine-watch.ts";
 import { Prober } from "./tasks/prober.ts";
@@ -62,6 +63,7 @@ export class AgentCore implements SessionShared {
   readonly #secrets: SecretStore;
   readonly #reconciler: Reconciler;
   readonly #watch: EngineWatch;
+  readonly #outage: EngineOutage;
   readonly #network: NetworkLanes;
   readonly #peers: Peers | undefined;
   readonly #ready: ReadyTasks;
@@ -113,6 +115,7 @@ export class AgentCore implements SessionShared {
       onStatuses: (changed, gone) => this.#session?.observe(changed, gone),
       onPlanned: (plan) => this.#planned(plan),
     });
+    this.#outage = this.#createOutage(ports);
     this.#watch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
     this.#applied = new AppliedWork({
       ...loaded,
@@ -155,13 +158,27 @@ export class AgentCore implements SessionShared {
     });
   }
 
+  #createOutage({ clock, liveContainers }: AgentPorts): EngineOutage {
+    return new EngineOutage({
+      clock,
+      checkTasks: () => {
+        this.#reconciler.checkWithoutEngine(liveContainers());
+        // an agent that lost its files must not tell its peers that none of its tasks is ready
+        if (this.runs.all.size > 0) this.#tellPeers();
+      },
+      onChange: () => this.#tellFacts(),
+    });
+  }
+
   #engineWorker(): EngineWorker {
     return {
       resume: () => {
         // an engine that came back may have made its own rules anew, in front of ours
         this.#network.wake();
         this.#reconciler.resume();
+        this.#outage.end();
       },
+      failed: (error) => this.#outage.failed(error),
       pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
     };
@@ -191,6 +208,7 @@ export class AgentCore implements SessionShared {
     // what is held is in force before the engine is asked for anything
     this.#network.wake();
     await this.#watch.run(signal);
+    this.#outage.stop();
     this.#network.stop();
     this.#peers?.stop();
     this.#ports.calls?.stop();
@@ -270,7 +288,7 @@ export class AgentCore implements SessionShared {
   }
 
   async nodeFacts(): Promise<Welcome["node"]> {
-    const facts = await this.#ports.nodeFacts();
+    const facts = { ...(await this.#ports.nodeFacts()), ...this.#outage.facts };
     const { trouble } = this.#network;
     return trouble === undefined ? facts : { ...facts, networkTrouble: trouble };
   }
@@ -337,9 +355,13 @@ export class AgentCore implements SessionShared {
     const { trouble } = this.#network;
     if (trouble === this.#toldTrouble) return;
     this.#toldTrouble = trouble;
+    this.#tellFacts();
+  }
+
+  #tellFacts(): void {
     this.nodeFacts()
       .then((node) => this.tell({ type: "node", node }))
-      .catch((error: unknown) => this.log.error("cannot tell of the network", { reason: reasonOf(error) }));
+      .catch((error: unknown) => this.log.error("cannot report the node's facts", { reason: reasonOf(error) }));
   }
 
   #configSource(): ((config: string) => Promise<Uint8Array>) | undefined {
@@ -353,8 +375,12 @@ export class AgentCore implements SessionShared {
 
   /** The agent has looked at all tasks. */
   #planned({ unsettled }: AgentPlan): void {
-    if (this.#peers !== undefined && this.#ready.look()) this.#peers.changed();
+    this.#tellPeers();
     this.#applied.planned(unsettled);
+  }
+
+  #tellPeers(): void {
+    if (this.#peers !== undefined && this.#ready.look()) this.#peers.changed();
   }
 
   /** Writes down what is remembered, before the process ends. */

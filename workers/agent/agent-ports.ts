@@ -29,6 +29,8 @@ export type AgentPorts = {
   readonly signer: Signer;
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
+  /** Ids of the containers that have a process. It works without the engine. */
+  readonly liveContainers: () => ReadonlySet<string>;
   readonly portOwners: PortOwners;
   readonly wiring: Wiring;
   /** Resolves when the engine has an image that the cluster stores. Absent: the engine pulls it like any other. */

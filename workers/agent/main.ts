@@ -25,6 +25,7 @@ import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { lookAtPorts } from "./host/listening.ts";
+import { liveContainers } from "./host/live-containers.ts";
 import { NodeFactsReader } from "./host/node-facts.ts";
 import { readBootId } from "./host/proc.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
@@ -137,7 +138,7 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
   const fixed = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
-  const facts = new NodeFactsReader(engine, { ...fixed, functionRuntime: runtimeName(Bun.version) }, () =>
+  const facts = new NodeFactsReader(engine, clock, { ...fixed, functionRuntime: runtimeName(Bun.version) }, () =>
     ownPorts(core),
   );
   const conntrack = new Conntrack(runOnHost);
@@ -157,6 +158,7 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
       fetchImage: (reference) => images.fetch(reference),
       issuerKeys,
       probes: createProbeRunner(engine, clock),
+      liveContainers,
       portOwners: lookAtPorts,
       wiring: createWiring(engine, runOnHost, resolvConfDirectory(paths)),
       nodeFacts: () => facts.read(),

@@ -109,7 +109,7 @@ async function untilDrained(context: CliContext, node: NodeView, timeoutMs: numb
     read: async () => {
       const left = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isStillThere);
       for (const task of left) seen.add(task.name);
-      return { left, isDrained: left.length === 0 };
+      return { left, isDrained: left.length === 0 || (await waitOnlyForEngine(context, node, left)) };
     },
     isDone: ({ isDrained }) => isDrained,
     describe: ({ left }) => renderLeft(node.name, left),
@@ -128,7 +128,19 @@ async function untilDrained(context: CliContext, node: NodeView, timeoutMs: numb
     context,
     (await client("GET /v1/tasks")).filter(({ name }) => seen.has(name)),
   );
-  say(context, `${node.name} is empty`);
+  say(context, left.length === 0 ? `${node.name} is empty` : renderUnstopped(node.name, left));
+}
+
+/** Whether all of these tasks were told to stop, and the node cannot stop them because its engine does not answer. */
+async function waitOnlyForEngine(context: CliContext, { id }: NodeView, left: readonly TaskView[]): Promise<boolean> {
+  if (left.some(({ desired }) => desired === "running")) return false;
+  const client = await context.client();
+  return (await client("GET /v1/nodes/{ref}", { ref: id })).engineTrouble !== undefined;
+}
+
+function renderUnstopped(name: string, left: readonly TaskView[]): string {
+  const names = left.map((task) => task.name).join(", ");
+  return `${name} is drained, but Docker does not answer there. These tasks may run until it does: ${names}`;
 }
 
 /** What ran there and fits nowhere else, by name. */

@@ -84,7 +84,7 @@ function rowOfNode(
   return [
     node.name,
     node.address,
-    paint(node.presence === "ready" ? "good" : "bad", stateOf(node, nowMs)),
+    paint(node.presence === "ready" && node.engineTrouble === undefined ? "good" : "bad", stateOf(node, nowMs)),
     node.availability,
     String(node.tasks),
     node.measured === undefined ? "-" : `${Math.round(node.measured.cpuFraction * 100)} %`,
@@ -120,6 +120,7 @@ function otherVersion(
 }
 
 function stateOf(node: NodeView, nowMs: number): string {
+  if (node.engineTrouble !== undefined) return "engine down";
   return node.presence + (node.unseenSince === undefined ? "" : ` (${ago(node.unseenSince, nowMs)})`);
 }
 

@@ -2,12 +2,15 @@
 // at once. All else waits for up to BATCH_MS, so that thirty containers that start together cause a few commits, not a hundred. Reports about tasks of
 // another node are ignored.
 
-import { serviceNameOf, taskName } from "../../core/facts/tasks.ts";
+import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import { CONDITION_NAMES, CONDITIONS, describeCondition } from "../../core/model/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import { forgetTask } from "../../core/plan/step.ts";
+import type { Welcome } from "../../core/protocol/frames.ts";
+import { mergeFacts } from "../../core/work/merge-facts.ts";
 import { mergeStatus, stateRank } from "../../core/work/merge-status.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
@@ -21,7 +24,7 @@ const DISK_FULL_MS = 1_000;
 /** Maximum length of a text in a report. Longer ones come from a faulty agent. */
 const MAX_TEXT_BYTES = 4_096;
 
-type Facts = Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs">;
+type Facts = Welcome["node"];
 
 export class Observations {
   readonly #queue: CommitQueue;
@@ -88,7 +91,7 @@ export class Observations {
     this.#gone.clear();
     this.#facts.clear();
     return this.#queue
-      .commit((state) => ({ ...observe(state, tasks, gone, facts), result: undefined }))
+      .commit((state) => ({ ...observe(state, tasks, gone, facts, this.#clock.nowMs()), result: undefined }))
       .then(() => void (this.#isDiskFull = false))
       .catch((error: unknown) => {
         const wasFull = this.#isDiskFull;
@@ -124,6 +127,7 @@ function observe(
   tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
   gone: readonly (readonly [TaskId, NodeId])[],
   facts: readonly (readonly [NodeId, Facts])[],
+  nowMs: number,
 ): Draft {
   const changes: Change[] = [];
   const events: EventDraft[] = [];
@@ -135,7 +139,10 @@ function observe(
     if (merged === undefined) continue;
     changes.push({ op: "put", kind: "taskStatus", record: merged });
     const event =
-      known?.state === merged.state && known.attempt === merged.attempt && known.healthy === merged.healthy
+      known?.state === merged.state &&
+      known.attempt === merged.attempt &&
+      known.healthy === merged.healthy &&
+      known.outage === merged.outage
         ? undefined
         : taskEvent(state, task, merged);
     if (event !== undefined) events.push(event);
@@ -148,19 +155,24 @@ function observe(
   for (const [id, told] of facts) {
     if (!state.node.has(id)) continue;
     const known = state.nodeStatus.get(id);
-    // a field that the agent leaves out is removed: the problem is over, or an older agent runs now
-    const unseenSinceMs = known?.unseenSinceMs;
-    const record: NodeStatus = {
-      lostAtMs: known?.lostAtMs ?? [],
-      ...told,
-      id,
-      ...(unseenSinceMs === undefined ? {} : { unseenSinceMs }),
-    };
+    const record = mergeFacts(id, known, told, nowMs);
     if (JSON.stringify(record) !== JSON.stringify(known)) changes.push({ op: "put", kind: "nodeStatus", record });
     if (known !== undefined && known.bootId !== told.bootId)
       events.push(nodeEvent(state, id, "node.rebooted", "has rebooted"));
+    events.push(...conditionEvents(state, known, record));
   }
   return { changes, events };
+}
+
+/** "node.engine_failed" when a condition starts, "node.engine_recovered" when it ends. */
+function conditionEvents(state: State, known: NodeStatus | undefined, { id, conditions }: NodeStatus): EventDraft[] {
+  return CONDITION_NAMES.flatMap((name) => {
+    const [before, now] = [known?.conditions?.[name], conditions?.[name]];
+    if ((before === undefined) === (now === undefined)) return [];
+    return now === undefined
+      ? nodeEvent(state, id, `node.${name}_recovered`, `has recovered: ${CONDITIONS[name].recovery}`)
+      : nodeEvent(state, id, `node.${name}_failed`, `has a problem: ${describeCondition(name, now)}`);
+  });
 }
 
 function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
@@ -168,10 +180,11 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   const verdict = status.healthy === undefined ? "" : status.healthy ? ", healthy" : ", unhealthy";
   const why = status.reason === "" ? "" : `: ${status.reason}`;
   const name = taskName(task, state);
+  const shown = shownState(task, status);
   return {
-    type: `task.${status.state}`,
+    type: `task.${shown}`,
     subject: { kind: "task", id: task.id, name },
-    message: `${name} on ${node}: ${status.state}${verdict}${status.attempt > 1 ? `, attempt ${status.attempt}` : ""}${why}`,
+    message: `${name} on ${node}: ${shown}${verdict}${status.attempt > 1 ? `, attempt ${status.attempt}` : ""}${why}`,
     data: { service: serviceNameOf(task, state), node, attempt: status.attempt },
   };
 }

@@ -2,6 +2,7 @@
 
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
+import type { NodeCondition } from "../model/node-conditions.ts";
 import type { Cluster, Node } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
@@ -15,6 +16,11 @@ export function isLost(world: World, nodeId: NodeId): boolean {
   const presence = world.presence.get(nodeId);
   if (presence === "ready") return false;
   return presence === "lost" || world.state.nodeStatus.get(nodeId)?.unseenSinceMs !== undefined;
+}
+
+/** Set while the node's agent reports that its container engine does not answer. */
+export function engineCondition(state: State, nodeId: NodeId | undefined): NodeCondition | undefined {
+  return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
 
 /** Whether some node is silent but not lost yet: a task without a node may fit there soon. */

@@ -3,10 +3,10 @@
 // task has certainly stopped follows Gray and Cheriton (1989), for clocks whose rates differ by a bounded error. Pure.
 
 import { DEFAULT_OWN_LEASE_MS } from "../model/lease.ts";
-import type { Service, ServiceVersion, Task, TaskStatus } from "../model/records.ts";
+import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
-import { isLost } from "./nodes.ts";
+import { engineCondition, isLost } from "./nodes.ts";
 
 /** The template of a task's version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
@@ -29,9 +29,27 @@ export function isOnlyPrepared({ onlyPrepare, startsAfter }: Task): boolean {
   return onlyPrepare === true && startsAfter === undefined;
 }
 
-/** Its node is lost, so its last status may be wrong. */
+/** Its node is lost, so its last status may be wrong. A stranded task counts too: its node can do as little for it. */
 export function isOnLostNode(world: World, task: Task): boolean {
-  return task.nodeId !== undefined && isLost(world, task.nodeId);
+  return task.nodeId !== undefined && (isLost(world, task.nodeId) || isStranded(world, task));
+}
+
+/**
+ * It does not work, and its connected node cannot start it, because the container engine does not answer. A task whose container still works
+ * is not stranded. Neither is one that must never run twice: it waits for the engine.
+ */
+export function isStranded(world: World, task: Task): boolean {
+  const { nodeId } = task;
+  if (nodeId === undefined || engineCondition(world.state, nodeId) === undefined || isLost(world, nodeId)) return false;
+  const status = world.state.taskStatus.get(task.id);
+  if (isEnded(status) || hasOwnLease(world, task)) return false;
+  return status?.state !== "running" || status.outage !== undefined;
+}
+
+/** The state for people. A task whose process is gone stays `running` in its status until the engine tells how it ended. */
+export function shownState({ desired }: Task, { state, outage }: TaskStatus): TaskState {
+  if (state !== "running" || outage !== "exited") return state;
+  return desired === "running" ? "failed" : "shutdown";
 }
 
 /** Its node's host is shutting down. */

@@ -14,6 +14,7 @@ import type { RemovedNode, VolumeDeletion } from "./left-on-hosts.ts";
 import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
+import type { NodeConditions } from "./node-conditions.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
 import type { Secret, SecretValue } from "./secret.ts";
@@ -209,6 +210,8 @@ export type TaskStatus = {
   /** Last lines of output and the last probe's answer; only on failures. */
   readonly lastOutput?: string;
   readonly probeAnswer?: string;
+  /** Of a running task, found while the engine did not answer: its process is gone, or its health check over the network fails. */
+  readonly outage?: "exited" | "unhealthy";
 };
 
 // --- nodes
@@ -286,6 +289,8 @@ export type NodeStatus = {
   readonly meshKey?: string;
   /** What keeps its network from being as its routes say, in words; absent when nothing does. */
   readonly networkTrouble?: string;
+  /** Absent when none is bad, and from agents that do not report them. */
+  readonly conditions?: NodeConditions;
 };
 
 // --- volumes, networks

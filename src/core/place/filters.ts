@@ -2,6 +2,7 @@
 // starts with what an operator would change first and ends with a lack of resources. Filters are for nodes that cannot or must not run the
 // task. A node that is only a worse choice gets a lower rank (ranking.ts). Pure.
 
+import { engineCondition } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
@@ -17,6 +18,7 @@ type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | 
 const FILTERS: readonly Filter[] = [
   isAvailable,
   isReady,
+  hasEngine,
   hasVolumes,
   meetsConstraints,
   canRunPlatform,
@@ -80,6 +82,11 @@ function isReady({ world }: SchedulingContext, { node, status }: NodeUsage): Fil
     return world.leaving?.has(node.id) === true ? failure("shuts down", "shut down") : undefined;
   if (presence === "lost" || status?.unseenSinceMs !== undefined) return failure("is down", "are down");
   return failure("does not answer", "do not answer");
+}
+
+function hasEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
+  if (engineCondition(world.state, node.id) === undefined) return undefined;
+  return failure("gets no answer from Docker", "get no answer from Docker");
 }
 
 /** A task with a local volume can run only where the volume's data is. A global service has a separate volume on each node. */
@@ -196,7 +203,7 @@ export function eligibleNodes(world: World, version: ServiceVersion, tasks: read
         return false;
       const isTaking =
         node.availability === "active" && presence.get(node.id) === "ready" && world.leaving?.has(node.id) !== true;
-      return has.has(node.id) || isTaking;
+      return has.has(node.id) || (isTaking && engineCondition(state, node.id) === undefined);
     })
     .map((node) => node.id)
     .sort();

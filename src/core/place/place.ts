@@ -1,6 +1,7 @@
 // Places a task: filters find the eligible nodes, and scores rank them. The ranking is kept for the next task of the same service, because
 // a placement changes only one node. So placing a thousand tasks costs little more than a thousand checks of single nodes. Pure.
 
+import { engineCondition } from "../facts/nodes.ts";
 import { heldVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
@@ -251,6 +252,7 @@ function trouble(world: World, node: Node): string | undefined {
   const presence = world.presence.get(node.id);
   if (presence === "lost" || (presence !== "ready" && isUnseen(world, node))) return "down";
   if (presence !== "ready") return "silent";
+  if (engineCondition(world.state, node.id) !== undefined) return "waiting for Docker to answer";
   if (node.availability === "drain") return "draining";
   return node.availability === "pause" ? "paused" : undefined;
 }

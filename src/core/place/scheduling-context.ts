@@ -1,7 +1,7 @@
 // A placement request with the data that filters and scores need, looked up once for all nodes. This includes affinity, anti-affinity and
 // co-location with other services. Pure.
 
-import { isLost } from "../facts/nodes.ts";
+import { engineCondition, isLost } from "../facts/nodes.ts";
 import { isOnLeavingNode, isOnLostNode } from "../facts/tasks.ts";
 import { type HeldVolume, heldVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -116,9 +116,12 @@ export function unmetAffinity(
   });
 }
 
-/** Whether other tasks can be placed next to a task of this service. They cannot on lost or draining nodes. */
+/** Whether other tasks can be placed next to a task of this service. They cannot on nodes that are lost, draining or without an engine. */
 function canBeJoined(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
-  return [...cluster.nodesWith(id)].some(({ node }) => node.availability !== "drain" && !isLost(world, node.id));
+  return [...cluster.nodesWith(id)].some(
+    ({ node }) =>
+      node.availability !== "drain" && !isLost(world, node.id) && engineCondition(world.state, node.id) === undefined,
+  );
 }
 
 /** The service on this node that anti-affinity excludes, whichever of the two has the rule. */

@@ -3,6 +3,7 @@
 
 import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
 import type { JobRun } from "../model/job.ts";
+import { mapConditions } from "../model/node-conditions.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { VolumeCopy } from "../model/volume-copy.ts";
 import type { State } from "../model/world.ts";
@@ -55,7 +56,7 @@ function dated(state: State, dating: Dating): readonly Change[] {
     ...[...state.rollout.values()].map((rollout): Change => put("rollout", datedRollout(rollout, dating))),
     ...[...state.task.values()].map((task): Change => put("task", datedTask(task, dating))),
     ...[...state.nodeStatus.values()]
-      .filter(({ lostAtMs }) => lostAtMs.length > 0)
+      .filter(({ lostAtMs, conditions }) => lostAtMs.length > 0 || conditions !== undefined)
       .map((status): Change => put("nodeStatus", datedStatus(status, dating))),
     ...[...state.run.values()]
       .filter(({ endedAtMs }) => endedAtMs === undefined)
@@ -91,7 +92,14 @@ function datedTask(task: Task, dating: Dating): Task {
 }
 
 function datedStatus(status: NodeStatus, dating: Dating): NodeStatus {
-  return { ...datedFields(status, ["unseenSinceMs"], dating), lostAtMs: status.lostAtMs.map((atMs) => dating(atMs)) };
+  const { conditions } = status;
+  return {
+    ...datedFields(status, ["unseenSinceMs"], dating),
+    lostAtMs: status.lostAtMs.map((atMs) => dating(atMs)),
+    ...(conditions === undefined
+      ? {}
+      : { conditions: mapConditions(conditions, (one) => datedFields(one, ["sinceMs"], dating)) }),
+  };
 }
 
 /** Scheduled times follow the wall clock; the duration of a run does not. */

@@ -3,7 +3,7 @@
 
 import { heldBack, serviceNamed } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
-import { isAnyNodeSilent, isLost, lagging } from "../facts/nodes.ts";
+import { engineCondition, isAnyNodeSilent, isLost, lagging } from "../facts/nodes.ts";
 import { lackingVolumes } from "../facts/replica-volumes.ts";
 import { goneAfter, hasOwnLease, isOnDeadNode, isOnLostNode, isOver, taskName } from "../facts/tasks.ts";
 import { type HeldVolume, heldVolumes } from "../facts/volume-transfers.ts";
@@ -31,6 +31,9 @@ export type Rest = {
   /** When one of these nodes connects or disconnects. */
   readonly nodes: ReadonlySet<NodeId>;
 };
+
+/** Stranded tasks wait this long for the engine, which is enough for a restart of Docker. With the time to notice a hang it stays below 20 s. */
+export const ENGINE_RESTART_MS = 10_000;
 
 /** Which nodes are connected. Records the nodes that somebody asked about. */
 class NotedPresence extends Map<NodeId, Presence> {
@@ -156,7 +159,24 @@ export class ClusterView {
   }
 
   isReady(id: NodeId): boolean {
-    return this.#world.presence.get(id) === "ready";
+    return this.#world.presence.get(id) === "ready" && this.hasEngine(id);
+  }
+
+  /** False while the node's container engine does not answer. */
+  hasEngine(id: NodeId | undefined): boolean {
+    return engineCondition(this.#world.state, id) === undefined;
+  }
+
+  /** Whether a node's engine has been down for `ms`, and for longer than a restart takes. If not, the planner runs again then. */
+  isEngineDownFor(id: NodeId | undefined, ms = 0): boolean {
+    const condition = engineCondition(this.#world.state, id);
+    return condition !== undefined && this.isDue((condition.sinceMs ?? 0) + Math.max(ms, ENGINE_RESTART_MS));
+  }
+
+  /** Why a task counts as being on a lost node. */
+  whyLost({ record, isStranded }: EvaluatedTask): string {
+    const name = this.nodeName(record.nodeId);
+    return isStranded ? `Docker does not answer on ${name}` : `${name} is lost`;
   }
 
   isLost(id: NodeId): boolean {
@@ -211,6 +231,8 @@ export class ClusterView {
   waitForStop(task: Task): Wait {
     const where = this.nodeName(task.nodeId);
     const reason = `${this.taskName(task)} on ${where} stops first`;
+    if (task.nodeId !== undefined && !this.hasEngine(task.nodeId) && !this.isLost(task.nodeId))
+      return { reason: `${reason}: Docker does not answer there`, waitsFor: "task" };
     return isOnLostNode(this.#world, task)
       ? { reason: `${reason}: ${where} is lost, and it may run there until its lease is over`, waitsFor: "task" }
       : { reason, waitsFor: "task" };

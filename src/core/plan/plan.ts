@@ -232,7 +232,7 @@ function whyExtra(view: ClusterView, service: Service, { record }: EvaluatedTask
     : `${node.name} does not meet the placement any more`;
 }
 
-/** A rollout of a global service does not wait for a lost node. */
+/** A rollout of a global service does not wait for a lost node, nor for one whose engine is down. */
 function isCounted(view: ClusterView, slot: Slot): boolean {
-  return slot.onlyNode === undefined || !view.isLost(slot.onlyNode);
+  return slot.onlyNode === undefined || (!view.isLost(slot.onlyNode) && view.hasEngine(slot.onlyNode));
 }

@@ -50,6 +50,7 @@ function whyUseless({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: E
   const { specVersion, nodeId } = task.record;
   if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;
   if (rollout !== undefined && isHalted(rollout)) return `the update to version ${specVersion} failed`;
+  if (task.isStranded) return view.whyLost(task);
   if (task.isOnLostNode) return `${view.nodeName(nodeId)} was lost before it started there`;
   return reasonToMove(view, task);
 }

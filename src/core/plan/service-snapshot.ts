@@ -11,6 +11,7 @@ import {
   isOnLostNode,
   isResizeRefused,
   isResizing,
+  isStranded,
   isUsedUp,
   templateOf,
 } from "../facts/tasks.ts";
@@ -40,7 +41,10 @@ export type EvaluatedTask = {
   readonly hasFailed: boolean;
   /** Its restart policy allows no further attempt. */
   readonly hasExhaustedRetries: boolean;
+  /** Its node is lost, or it is stranded. */
   readonly isOnLostNode: boolean;
+  /** It does not work, and the container engine of its node does not answer. */
+  readonly isStranded: boolean;
   /** Its node was removed or confirmed dead. */
   readonly isOnDeadNode: boolean;
   /** Its node's host shuts down. */
@@ -96,6 +100,7 @@ export function evaluateTask(
     hasFailed: hasFailed(status),
     hasExhaustedRetries: isUsedUp(state, record),
     isOnLostNode: isOnLostNode(world, record),
+    isStranded: isStranded(world, record),
     isOnDeadNode: isOnDeadNode(world, record),
     isOnLeavingNode: isOnLeavingNode(world, record),
     isResizing: isResizing(state, record),

@@ -6,7 +6,7 @@ import { isBeside, isHalted, lastGoodVersion, phaseOf, policyOf, spanOf } from "
 import { goneAfterMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
-import type { ClusterView } from "./cluster-view.ts";
+import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
 import { resolveDuplicates, retireLost } from "./duplicates.ts";
 import { drainUntilMs, isDrainOver, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
@@ -20,7 +20,7 @@ const REFILL_DELAY_MS = 1_000;
 
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
-  const here = slot.active.filter((task) => !endOnDeadNode(builder, task));
+  const here = slot.active.filter((task) => !endOnDeadNode(builder, task) && !endIfDrained(builder, task));
   const givenUp = here.filter((task) => endOnLostNode(builder, snapshot, task));
   const alive = here.filter((task) => !givenUp.includes(task));
   const lost = alive.filter((task) => task.isOnLostNode && !task.isCompleted);
@@ -29,6 +29,8 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   if (gone.length < lost.length && present.length === 0) return;
 
   if (present.length === 0) {
+    // the next plan fills the slot, and sees which task it replaces
+    if (slot.active.some((task) => task.isStranded && !here.includes(task))) return;
     const before = gone.at(-1) ?? givenUp.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
     if (before === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, before);
     return;
@@ -60,6 +62,14 @@ function endOnDeadNode(builder: PlanBuilder, task: EvaluatedTask): boolean {
   return true;
 }
 
+/** Ends a stranded task on a draining node. It serves nobody, so the drain need not wait for its replacement or for the engine. */
+function endIfDrained(builder: PlanBuilder, task: EvaluatedTask): boolean {
+  const node = task.isStranded ? builder.view.node(task.record.nodeId) : undefined;
+  if (node?.availability !== "drain") return false;
+  builder.end(task, `${node.name} is draining`);
+  return true;
+}
+
 /** Ends a task that must never run twice when its lost node must have stopped it by now. Only then a replacement is created. */
 function endOnLostNode(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;
@@ -86,7 +96,10 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   if (template === undefined) return false;
   const reason =
     builder.view.unavailableData({ template, mode: service.mode, slot: record.slot }) ??
-    waitForReturn(builder.view, version.spec.replaceAfterMs, record.nodeId);
+    (task.isStranded
+      ? waitForEngine(builder.view, version.spec.replaceAfterMs, task)
+      : waitForReturn(builder.view, version.spec.replaceAfterMs, record.nodeId));
+  if (reason === undefined && task.isStranded) builder.wait(task, { reason: "" });
   if (reason === undefined) return false;
   builder.wait(task, { reason });
   return true;
@@ -97,6 +110,13 @@ function waitForReturn(view: ClusterView, replaceAfterMs?: number, nodeId?: Node
   if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))
     return undefined;
   return lostUntil(view, nodeId, replaceAfterMs);
+}
+
+/** Why a stranded task is not replaced yet: the engine may only be restarting, or its service has a failover delay. */
+function waitForEngine(view: ClusterView, replaceAfterMs: number | undefined, task: EvaluatedTask): string | undefined {
+  if (view.isEngineDownFor(task.record.nodeId, replaceAfterMs)) return undefined;
+  const span = spanOf(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
+  return `${view.whyLost(task)}; the task is replaced if that lasts for ${span}`;
 }
 
 function lostUntil(view: ClusterView, nodeId: NodeId, afterMs: number): string {
@@ -140,7 +160,7 @@ function whyRefilled(
   lost: EvaluatedTask | undefined,
   last: EvaluatedTask | undefined,
 ): string {
-  if (lost !== undefined) return `replaces ${view.taskName(lost.record)}: ${view.nodeName(lost.record.nodeId)} is lost`;
+  if (lost !== undefined) return `replaces ${view.taskName(lost.record)}: ${view.whyLost(lost)}`;
   if (last === undefined && taskSet?.isNew === true) return "on trial next to the old task";
   return last === undefined ? "its slot is empty" : `replaces the previous task: ${last.record.desiredReason}`;
 }

@@ -9,7 +9,7 @@ const LOW_DISK_FRACTION = 0.05;
 /** A node that is down has only that problem, because everything else that it reported may be out of date. */
 export function nodeProblems(node: NodeView): readonly ClusterProblem[] {
   const down = refusalProblem(node) ?? downProblem(node);
-  return (down === undefined ? [degradedProblem(node), diskProblem(node)] : [down])
+  return (down === undefined ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node)] : [down])
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subjectOf("node", node), details));
 }
@@ -38,6 +38,17 @@ function downProblem({ name, presence, message, needsUpgrade }: NodeView): Probl
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
       : `Check that the host runs and answers SSH. If it is gone for good, run davit node confirm-dead ${name}.`;
   return { kind: "node_down", ...common, remedy, presence };
+}
+
+function engineProblem({ engineTrouble, message }: NodeView): ProblemDetails | undefined {
+  if (engineTrouble === undefined) return undefined;
+  return {
+    kind: "node_engine_down",
+    severity: "error",
+    summary: "cannot start or stop containers",
+    reason: message,
+    remedy: "Start or restart Docker on the host.",
+  };
 }
 
 function degradedProblem({ name, presence, message }: NodeView): ProblemDetails | undefined {

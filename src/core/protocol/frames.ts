@@ -4,6 +4,7 @@
 
 import type { ServiceId } from "../model/ids.ts";
 import type { EpochChain } from "../model/lease.ts";
+import type { ConditionName } from "../model/node-conditions.ts";
 import type { NodeStatus, TaskStatus } from "../model/records.ts";
 import type { RoutesDelta } from "../model/routes.ts";
 import type { WorkDelta, WorkPosition } from "../model/work.ts";
@@ -83,7 +84,10 @@ export type Welcome = {
   readonly heldHashes: Readonly<Record<string, string>>;
   /** The same of its routes; absent before it has any. */
   readonly routes?: { readonly held: WorkPosition; readonly hashes: Readonly<Record<string, string>> };
-  readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs">;
+  readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> & {
+    /** Conditions that an agent has not checked since its start: the coordinator keeps what it knows of them. */
+    readonly uncheckedConditions?: readonly ConditionName[];
+  };
   /** Every task that the agent knows of: a full scan, so that no earlier event is needed. */
   readonly tasks: readonly TaskStatus[];
 };

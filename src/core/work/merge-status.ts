@@ -34,6 +34,7 @@ function isSame(a: TaskStatus, b: TaskStatus): boolean {
     a.reason === b.reason &&
     a.exitCode === b.exitCode &&
     a.healthy === b.healthy &&
+    a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&
     a.imageDigest === b.imageDigest &&

@@ -44,9 +44,10 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];
 }
 
-export function nodeStatus({ presence, availability, message }: NodeView): Status {
+export function nodeStatus({ presence, availability, message, engineTrouble }: NodeView): Status {
   if (presence === "joining") return ["busy", presence];
   if (presence !== "ready") return [presence === "silent" ? "warn" : "bad", presence];
+  if (engineTrouble !== undefined) return ["bad", "engine down"];
   if (message !== "") return ["warn", "has a problem"];
   if (availability === "active") return ["good", presence];
   return ["quiet", availability === "drain" ? "drained" : "paused"];

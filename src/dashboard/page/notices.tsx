@@ -22,6 +22,7 @@ const PROGRAM_REMEDIES: readonly Remedy[] = ["environment", "image", "command", 
 /** The buttons that the page offers for each cause. */
 const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   node_lost: ["nodes"],
+  engine_down: ["nodes"],
   placement: ["placement", "rollback"],
   image: ["image", "rollback"],
   not_listening: PROGRAM_REMEDIES,

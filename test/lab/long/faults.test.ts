@@ -229,6 +229,32 @@ describe("something on a host dies", () => {
     expect((await steady.tasks("web")).map((task) => `${task.id} ${task.node}`).sort()).toEqual(homes);
   });
 
+  test("an engine that hangs is reported, a task whose process is gone runs elsewhere, and the others stay", async () => {
+    const before = await steadyContainers();
+    const stack = await deployed("hang", { deploy: { replicas: 1 } });
+    const [task] = await stack.tasks("web");
+    const home = task?.node ?? "";
+    const others = cluster.nodes.filter((node) => node !== home);
+    const pid = (await lab.on(home, `docker inspect -f '{{.State.Pid}}' ${task?.containerId}`)).trim();
+    const isReported = async (): Promise<boolean> => (await nodes()).get(home)?.engineTrouble !== undefined;
+    await lab.on(home, "systemctl kill --kill-who=main -s STOP docker");
+    try {
+      expect(await waitUntil("the node reports its engine", 60_000, isReported)).toBeLessThan(10_000);
+      await lab.on(home, `systemctl restart davit-agent && kill -KILL ${pid}`);
+      await stack.untilRunning("web", 1, 30_000, others);
+      expect((await nodes()).get(home)).toMatchObject({ presence: "ready", engineTrouble: expect.any(String) });
+      expect((await stack.tasks("web")).find(({ id }) => id === task?.id)?.state).toBe("failed");
+      expect((await steady.tasks("web")).every(({ healthy }) => healthy === true)).toBe(true);
+    } finally {
+      await lab.on(home, "systemctl kill --kill-who=main -s CONT docker");
+    }
+    await waitUntil("the engine answers", 60_000, async () => !(await isReported()));
+    await waitUntil("one task is left", 90_000, async () => (await stack.tasks("web")).length === 1);
+    await stack.untilRunning("web", 1, 60_000);
+    expect(await steadyContainers()).toEqual(before);
+    await stack.remove();
+  });
+
   test("a container that somebody kills gets a new attempt on its node", async () => {
     await steadyContainers();
     const [task] = await steady.tasks("web");

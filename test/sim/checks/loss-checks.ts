@@ -4,6 +4,7 @@ import type { Service, Task } from "../../../src/core/model/records.ts";
 import { wantedReplicas } from "../../../src/core/model/scale.ts";
 import { versionKey, type World } from "../../../src/core/model/world.ts";
 import type { LastingFault } from "./lasting-check.ts";
+import { isDownWithEngine } from "./node-gone.ts";
 import { isFinished } from "./slot-facts.ts";
 
 /** Time for a plan, a commit, and a stall in between. */
@@ -12,14 +13,31 @@ const REPLACED_WITHIN_MS = 10_000;
 export const ABANDONED_SLOT: LastingFault = {
   invariant: "L1",
   withinMs: REPLACED_WITHIN_MS,
-  find: ({ queue, coordinator }) => {
-    const world = coordinator.worldOf(queue.state);
-    return world.failoverSuspended ? new Map() : abandonedSlots(world);
-  },
+  find: ({ queue, coordinator }) =>
+    abandonedSlots(
+      coordinator.worldOf(queue.state),
+      "is lost",
+      ({ presence }, { nodeId }) => nodeId !== undefined && presence.get(nodeId) === "lost",
+    ),
 };
 
-function abandonedSlots(world: World): ReadonlyMap<string, string> {
+/** The same for tasks that do not work on a connected node whose engine is down. They first wait 10 s for the engine. */
+export const STRANDED_SLOT: LastingFault = {
+  invariant: "L1",
+  withinMs: REPLACED_WITHIN_MS + 10_000,
+  find: ({ queue, coordinator }) =>
+    abandonedSlots(coordinator.worldOf(queue.state), "has no engine", ({ state }, task) =>
+      isDownWithEngine(state, task),
+    ),
+};
+
+function abandonedSlots(
+  world: World,
+  why: string,
+  isDown: (world: World, task: Task) => boolean,
+): ReadonlyMap<string, string> {
   const found = new Map<string, string>();
+  if (world.failoverSuspended) return found;
   const live = world.state.task
     .values()
     .filter(({ desired, withdrawal }) => desired === "running" && withdrawal === undefined);
@@ -27,16 +45,18 @@ function abandonedSlots(world: World): ReadonlyMap<string, string> {
     const [task] = tasks;
     const service = task === undefined ? undefined : world.state.service.get(task.serviceId);
     if (task === undefined || service === undefined || task.slot > (wantedReplicas(service) ?? -1)) continue;
-    if (tasks.every((one) => isAbandoned(world, service, one)))
-      found.set(key, `${service.name}.${task.slot} ran on a node that is lost, and nothing takes its place`);
+    if (tasks.every((one) => isDown(world, one) && isReplaceable(world, service, one)))
+      found.set(
+        `${key}/${tasks.map(({ id }) => id).join()}`,
+        `${service.name}.${task.slot} ran on a node that ${why}, and nothing takes its place`,
+      );
   }
   return found;
 }
 
-/** It is on a lost node, and nothing delays its replacement: no local data, no lease of its own, no failover delay. */
-function isAbandoned(world: World, service: Service, task: Task): boolean {
-  const { state, presence } = world;
-  if (task.nodeId === undefined || presence.get(task.nodeId) !== "lost" || isFinished(state, task)) return false;
+/** Nothing delays its replacement: no local data, no lease of its own, no failover delay. */
+function isReplaceable({ state }: World, service: Service, task: Task): boolean {
+  if (isFinished(state, task)) return false;
   const wanted = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
   const own = state.serviceVersion.get(versionKey(service.id, task.specVersion))?.spec;
   return wanted?.replaceAfterMs === undefined && own?.template.onLeaseLost !== "stop" && task.volumes.length === 0;

@@ -9,7 +9,7 @@ import { applyChange, copyState, type MutableState, versionKey } from "../../../
 import type { Commit } from "../../../src/ports/store.ts";
 import type { Coordinating } from "../world/coordinator-machine.ts";
 import { Bystander } from "../world/universe.ts";
-import { isNodeGone } from "./node-gone.ts";
+import { isNodeGone, isTaskGone } from "./node-gone.ts";
 import type { Findings } from "./violation.ts";
 
 export class MoveChecks extends Bystander {
@@ -104,7 +104,7 @@ export class MoveChecks extends Bystander {
         // of two versions side by side each has its own
         one.specVersion === task.specVersion &&
         one.nodeId !== undefined &&
-        !isNodeGone(this.#coordinating, state, one.nodeId) &&
+        !isTaskGone(this.#coordinating, state, one) &&
         !this.#isHealthy(state, one) &&
         // failures hold nobody up, and what was ill before it left was not counted
         (status === undefined ||
@@ -153,7 +153,7 @@ export class MoveChecks extends Bystander {
       (one) =>
         one.id !== task.id &&
         one.nodeId !== undefined &&
-        !isNodeGone(this.#coordinating, state, one.nodeId) &&
+        !isTaskGone(this.#coordinating, state, one) &&
         !writesNoMore(state, one) &&
         writtenBy(state, one).some((name) => volumes.includes(name)),
     );

@@ -1,11 +1,11 @@
 // S9: an update changes no more slots at once than its policy allows, and has no more of the next tasks prepared. A change begins with its new task,
 // or with the end of the old one if the new one was prepared. If no old task ever worked, all may change at once.
 
-import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import type { MutableState } from "../../../src/core/model/world.ts";
 import { hasNothingToLose, isOnlyPrepared } from "../../fakes/preparation.ts";
+import { isEngineDown } from "./node-gone.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";
 import type { Findings } from "./violation.ts";
 
@@ -14,7 +14,7 @@ export type Knowledge = {
   readonly policyOf: (state: MutableState, service: Service) => UpdatePolicy | undefined;
   readonly slotsOf: (state: MutableState, service: Service) => readonly Slot[];
   readonly isHealthy: (state: MutableState, task: Task) => boolean;
-  readonly isGone: (state: MutableState, id: NodeId) => boolean;
+  readonly isGone: (state: MutableState, task: Task) => boolean;
 };
 
 export class ParallelismChecks {
@@ -58,7 +58,9 @@ export class ParallelismChecks {
   }
 
   #hasNothingToLose(state: MutableState, service: Service): boolean {
-    if (hasNothingToLose(state, service, (one) => this.#knowledge.isHealthy(state, one)))
+    // a rollout of a global service leaves out nodes whose engine is down, so their tasks are not at risk
+    const isCounted = ({ onlyNode }: Task): boolean => !isEngineDown(state, onlyNode);
+    if (hasNothingToLose(state, service, (one) => this.#knowledge.isHealthy(state, one), isCounted))
       this.#nothingToLose.add(service.id);
     return this.#nothingToLose.has(service.id);
   }
@@ -71,7 +73,7 @@ export class ParallelismChecks {
       other.specVersion === service.version &&
       other.createdAtMs >= startedAtMs &&
       other.desiredReason.startsWith("updates from") &&
-      (other.nodeId === undefined || !this.#knowledge.isGone(state, other.nodeId));
+      !this.#knowledge.isGone(state, other);
     // what failed, within what the policy bears, holds nobody up
     const isDecided = (other: Task): boolean =>
       this.#knowledge.isHealthy(state, other) || isFinished(state, other) || hasFailed(state, other);

@@ -11,7 +11,7 @@ import type { Commit } from "../../../src/ports/store.ts";
 import { placeTakenBy, reservedCpus } from "../../fakes/preparation.ts";
 import type { Coordinating, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import { Bystander } from "../world/universe.ts";
-import { isNodeGone } from "./node-gone.ts";
+import { isEngineDown, isNodeGone, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
@@ -44,7 +44,7 @@ export class PlanChecks extends Bystander {
       policyOf: (state, service) => this.#policyOf(state, service),
       slotsOf: (state, service) => this.#slotsOf(state, service),
       isHealthy: (state, task) => this.#isHealthy(state, task),
-      isGone: (state, id) => isNodeGone(this.#coordinating, state, id),
+      isGone: (state, task) => isTaskGone(this.#coordinating, state, task),
     });
   }
 
@@ -89,8 +89,10 @@ export class PlanChecks extends Bystander {
         this.#trials.rollout(state, change.record, {
           nowMs: this.#nowMs,
           isHealthy: (task) => this.#isHealthy(state, task),
-          isLost: ({ nodeId, onlyNode = nodeId }) =>
-            onlyNode !== undefined && isNodeGone(this.#coordinating, state, onlyNode),
+          isLost: (task) =>
+            task.onlyNode === undefined
+              ? isTaskGone(this.#coordinating, state, task)
+              : this.#isSkipped(state, task.onlyNode),
         });
         return this.#rolloutChanges(state, change.record);
       case "taskStatus":
@@ -127,7 +129,7 @@ export class PlanChecks extends Bystander {
   #isOutOfRoutes(state: MutableState, before: Task, task: Task): void {
     const status = state.taskStatus.get(task.id);
     const hasEnded = status === undefined || status.exhausted || ENDED.has(status.state);
-    if (before.nodeId === undefined || hasEnded || isNodeGone(this.#coordinating, state, before.nodeId)) return;
+    if (before.nodeId === undefined || hasEnded || isTaskGone(this.#coordinating, state, before)) return;
     // what was never started was never in the routes, and the last one that serves stays there
     const wasNeverStarted = before.onlyPrepare === true && before.startsAfter === undefined;
     if (wasNeverStarted || (task.isLastServing === true && this.#servesAlone(state, task))) return;
@@ -173,6 +175,11 @@ export class PlanChecks extends Bystander {
       "S13",
       isOpen,
       () => `${name} is placed on ${node?.name ?? id}, which is ${node?.availability ?? "gone"}`,
+    );
+    this.#findings.check(
+      "S13",
+      !isEngineDown(state, id),
+      () => `${name} is placed on ${node?.name}, whose engine is down`,
     );
     const spec = specOf(state, task);
     if (node === undefined || spec === undefined) return;
@@ -232,7 +239,7 @@ export class PlanChecks extends Bystander {
     if (mode.kind === "replicated") return mode.replicas;
     const tasks = [...state.task.values()].filter((task) => task.serviceId === id && task.desired !== "remove");
     const nodes = new Set(tasks.flatMap((task) => task.onlyNode ?? task.nodeId ?? []));
-    return [...nodes].filter((node) => !isNodeGone(this.#coordinating, state, node)).length;
+    return [...nodes].filter((node) => !this.#isSkipped(state, node)).length;
   }
 
   /** Tasks by slot, of the slots that count: a global service does not wait for a node that is down. */
@@ -245,8 +252,13 @@ export class PlanChecks extends Bystander {
     const groups = Map.groupBy(tasks, (task) => task.onlyNode ?? task.nodeId);
     return [...groups].flatMap(([id, those]) => {
       const slot = slotOf(those);
-      return id === undefined || slot.live.length === 0 || isNodeGone(this.#coordinating, state, id) ? [] : [slot];
+      return id === undefined || slot.live.length === 0 || this.#isSkipped(state, id) ? [] : [slot];
     });
+  }
+
+  /** A rollout of a global service leaves this node out. */
+  #isSkipped(state: MutableState, id: NodeId): boolean {
+    return isNodeGone(this.#coordinating, state, id) || isEngineDown(state, id);
   }
 
   #isHealthy(state: MutableState, task: Task): boolean {
@@ -285,7 +297,7 @@ export class PlanChecks extends Bystander {
   #startsAlone(state: MutableState, task: Task): void {
     const before = state.task.get(task.replaces ?? "");
     const hasStopped =
-      before?.nodeId === undefined || isOver(state, before) || isNodeGone(this.#coordinating, state, before.nodeId);
+      before?.nodeId === undefined || isOver(state, before) || isTaskGone(this.#coordinating, state, before);
     this.#findings.check("S12", hasStopped, () => `${nameOf(state, task)} starts beside the task that it replaces`);
   }
 

@@ -6,6 +6,7 @@ import type { Node, Task } from "../../../src/core/model/records.ts";
 import type { TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
 import type { LastingFault } from "./lasting-check.ts";
+import { isEngineDown } from "./node-gone.ts";
 
 /** Six seconds for other nodes to connect, a plan, a commit, and a stall in between. */
 const PLACED_WITHIN_MS = 15_000;
@@ -39,6 +40,7 @@ export function needlessWait(state: State, task: Task, isReady: (node: Node) => 
       (task.onlyNode ?? node.id) === node.id &&
       node.availability === "active" &&
       isReady(node) &&
+      !isEngineDown(state, node.id) &&
       wouldTake(state, node, spec.template),
   );
   return taker && `a task of ${spec.name} waits (${reason}), and ${taker.name} has room for it`;

@@ -16,6 +16,7 @@ import type { Box, MachineEngine } from "./machine-engine.ts";
 
 /** As the real adapter has them: looks, starts, what a stop gets beyond its grace, and a pull that says nothing. */
 const CALL_TIMEOUT_MS = 30_000;
+const PING_TIMEOUT_MS = 4_000;
 const START_TIMEOUT_MS = 120_000;
 const STOP_MARGIN_MS = 15_000;
 const PULL_SILENCE_MS = 120_000;
@@ -40,7 +41,7 @@ export class EnginePort implements ContainerEngine {
   }
 
   ping(): Promise<void> {
-    return this.#look("ping", () => undefined);
+    return this.#call({ name: "ping", meanMs: LOOK_MS, timeoutMs: PING_TIMEOUT_MS }, () => undefined);
   }
 
   info(): ReturnType<ContainerEngine["info"]> {

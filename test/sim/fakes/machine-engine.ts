@@ -36,6 +36,8 @@ export type Box = {
   startedMs: number | undefined;
   startedAtMs: number | undefined;
   finishedAtMs: number | undefined;
+  /** Its health check fails although its program is good. */
+  isSick?: boolean;
 };
 
 export type EngineTrouble = {
@@ -247,7 +249,7 @@ export class MachineEngine {
     const box = this.boxes.get(containerId);
     if (box?.startedMs === undefined) return { ok: false, answer: "connection refused" };
     const { readyMs } = this.programOf(box.request?.task.container.image ?? "");
-    if (readyMs === undefined) return { ok: false, answer: "HTTP 500" };
+    if (readyMs === undefined || box.isSick === true) return { ok: false, answer: "HTTP 500" };
     return this.scheduler.nowMs - box.startedMs >= readyMs
       ? { ok: true, answer: "" }
       : { ok: false, answer: "HTTP 503" };

@@ -211,6 +211,14 @@ const ENGINES: readonly Fault[] = [
     if (image !== undefined) engine.images.delete(image);
     return undefined;
   }),
+  fault("engine away while containers run", 90_000, 40_000, (_, { engine }) => {
+    engine.daemonDown(true);
+    return () => engine.daemonUp();
+  }),
+  fault("engine answers nothing", 90_000, 40_000, (_, { engine }) => {
+    engine.trouble = { ...engine.trouble, hangs: 1 };
+    return () => (engine.trouble = { ...engine.trouble, hangs: 0 });
+  }),
 ];
 
 export const FAULTS: readonly Fault[] = [...NETWORK, ...PROCESSES, ...DISKS_AND_CLOCKS, ...ENGINES];

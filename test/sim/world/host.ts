@@ -216,6 +216,7 @@ export class Host implements Station {
               this.engine.probe(target.containerId),
             ),
         },
+        liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
         portOwners: () => () => undefined,
         wiring: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),

@@ -8,6 +8,8 @@ const NEWEST_API = [1, 53] as const;
 const OLDEST_API = [1, 41] as const;
 /** Calls that only look or flip something: the engine answers in milliseconds, or it is stuck. */
 export const CALL_TIMEOUT_MS = 30_000;
+/** Short, so that a node whose engine hangs can report it within 10 s. */
+const PING_TIMEOUT_MS = 4_000;
 
 export type EngineCall = {
   readonly method?: "GET" | "POST" | "DELETE";
@@ -35,7 +37,7 @@ export class EngineHttp {
 
   /** Asks for the engine's newest API version and settles on the newest that both know. */
   async negotiate(): Promise<void> {
-    const call = { what: "reach the container engine", timeoutMs: 5_000 };
+    const call = { what: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
     const response = await this.#fetch("/_ping", call);
     await answerTo(call, response.arrayBuffer());
     if (!response.ok) throw new EngineError("unreachable", `reach the container engine: it answers ${response.status}`);

@@ -2,12 +2,17 @@
 // when the agent starts and from time to time, so that no session waits for an engine that hangs; the rest is read each time.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine, EngineInfo } from "../../../src/ports/container-engine.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
 
+/** The opening of a session waits for the facts. It must end well within a lease, or a hanging engine would make the node lost. */
+const PING_WAIT_MS = 1_000;
+
 export class NodeFactsReader {
   readonly #engine: ContainerEngine;
+  readonly #clock: Clock;
   readonly #fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
   readonly #ownPorts: () => ReadonlySet<string>;
   readonly #listeners = new ListenerReader();
@@ -16,10 +21,12 @@ export class NodeFactsReader {
   /** `fixed`: what holds for as long as this agent runs; `ownPorts`: host ports ("8080/tcp") of davit's own running containers. */
   constructor(
     engine: ContainerEngine,
+    clock: Clock,
     fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
     ownPorts: () => ReadonlySet<string>,
   ) {
     this.#engine = engine;
+    this.#clock = clock;
     this.#fixed = fixed;
     this.#ownPorts = ownPorts;
   }
@@ -36,7 +43,7 @@ export class NodeFactsReader {
 
   /** Until the engine has answered once, its part is empty: such a node can be given nothing. */
   async read(): Promise<Welcome["node"]> {
-    this.#info ??= await this.#ask();
+    if (this.#info === undefined && (await this.#answersSoon())) await this.refresh();
     const info = this.#info;
     const own = this.#ownPorts();
     const sockets = readListeners();
@@ -50,6 +57,14 @@ export class NodeFactsReader {
       listening: listeningPorts(own, sockets),
       listeners: this.#listeners.read(own, sockets),
     };
+  }
+
+  #answersSoon(): Promise<boolean> {
+    const answers = this.#engine.ping().then(
+      () => true,
+      () => false,
+    );
+    return Promise.race([answers, this.#clock.sleep(PING_WAIT_MS).then(() => false)]);
   }
 
   async #ask(): Promise<EngineInfo | undefined> {

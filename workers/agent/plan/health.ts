@@ -18,14 +18,21 @@ const LISTEN_CHECK = {
 export function probeOf(work: TaskWork, container: SeenContainer): { readonly probe?: ProbeTarget } {
   const health = ownCheck(work, container);
   if (health === undefined) return {};
+  return { probe: targetOf(work, container.id, health) };
+}
+
+/** The task's health check, if it goes over the network and so works without the engine. */
+export function networkProbeOf(work: TaskWork, containerId: string): ProbeTarget | undefined {
+  return isOwnProbe(work) && "port" in work.health.probe ? targetOf(work, containerId, work.health) : undefined;
+}
+
+function targetOf(work: TaskWork, containerId: string, health: AgentCheck): ProbeTarget {
   return {
-    probe: {
-      containerId: container.id,
-      taskId: work.taskId,
-      // in the host's own network a task has no address of its own
-      address: work.container.networkMode === "host" ? "127.0.0.1" : work.address,
-      health,
-    },
+    containerId,
+    taskId: work.taskId,
+    // in the host's own network a task has no address of its own
+    address: work.container.networkMode === "host" ? "127.0.0.1" : work.address,
+    health,
   };
 }
 

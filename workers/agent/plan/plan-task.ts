@@ -12,6 +12,7 @@ import { probeOf, verdictOf } from "./health.ts";
 import { planDrain } from "./plan-drain.ts";
 import { isItsTurn } from "./turn.ts";
 import { heldByLease, leasedAgain, leaseEndMs, leaseOver, stopsByLease } from "./plan-lease.ts";
+import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
 import { exitReason, stoppedByOthers } from "./reasons.ts";
 import { planResize } from "./resize.ts";
@@ -204,7 +205,10 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
     case "running":
     case "paused":
     case "restarting":
-      return planRunningContainer(input, work, run, container);
+      // an engine that has just returned may not have noticed the exit yet: a stop makes it tell the exit code
+      if (run.status.outage === "exited")
+        return { run, operations: [stop(taskId, container, "its process is gone", undefined)], settled: false };
+      return planRunningContainer(input, work, withoutOutage(run), container);
     case "removing":
       return { run, operations: [], settled: false };
     case "exited":

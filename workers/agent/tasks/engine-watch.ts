@@ -12,12 +12,16 @@ const FIRST_RETRY_MS = 100;
 const LAST_RETRY_MS = 1_000;
 /** A full look although nothing was heard: an event may have been lost. */
 const RELOOK_MS = 60_000;
+/** An engine that hangs keeps its event stream open, so only a ping shows it. With the ping's timeout that takes at most 6 s. */
+const PING_EVERY_MS = 2_000;
 
 /** What works with the engine while it answers. */
 export interface EngineWorker {
   /** The engine answers and was looked at in full. */
   resume(): void;
   pause(): void;
+  /** An attempt to reach the engine failed. */
+  failed(error: unknown): void;
   /** Something changed there. */
   wake(): void;
 }
@@ -62,8 +66,7 @@ export class EngineWatch {
         await this.#engine.ping();
         await this.#follow(connection, () => (retryMs = FIRST_RETRY_MS));
       } catch (error) {
-        if (!signal.aborted)
-          this.#pause(connection.signal.aborted ? reasonOf(connection.signal.reason) : reasonOf(error));
+        if (!signal.aborted) this.#pause(connection.signal.aborted ? connection.signal.reason : error);
       } finally {
         signal.removeEventListener("abort", stop);
         connection.abort();
@@ -86,7 +89,18 @@ export class EngineWatch {
         void this.#enqueue(connection, () => this.#receive(event));
       },
     );
+    this.#pingLater(connection);
     await events;
+  }
+
+  #pingLater(connection: AbortController): void {
+    this.#clock.after(PING_EVERY_MS, () => {
+      if (connection.signal.aborted) return;
+      this.#engine.ping().then(
+        () => this.#pingLater(connection),
+        (error: unknown) => connection.abort(error),
+      );
+    });
   }
 
   /** Looks run one after the other, in the order of the events. A failed one means a new connection. */
@@ -116,9 +130,11 @@ export class EngineWatch {
     if (await this.#view.receive(event)) this.#reconciler.wake();
   }
 
-  #pause(reason: string): void {
+  #pause(error: unknown): void {
+    const reason = reasonOf(error);
     if (this.#trouble === undefined) this.#log.warn("container engine lost", { reason });
     this.#trouble = reason;
     this.#reconciler.pause();
+    this.#reconciler.failed(error);
   }
 }

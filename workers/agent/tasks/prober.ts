@@ -21,7 +21,13 @@ const EARLY = {
 export const MAX_ANSWER_CHARS = 4 * 1024;
 
 /** `excusedMs`: such a failure counts only from this age of the container on; absent: from the end of its start period. */
-export type ProbeResult = { readonly ok: boolean; readonly answer: string; readonly excusedMs?: number };
+export type ProbeResult = {
+  readonly ok: boolean;
+  readonly answer: string;
+  readonly excusedMs?: number;
+  /** The check could not run because the engine does not answer. That says nothing about the task. */
+  readonly isSkipped?: true;
+};
 
 /** Asks once. Never rejects; `answer` says what came back, or why nothing did. */
 export interface ProbeRunner {
@@ -96,6 +102,7 @@ export class Prober {
 
   #count(watch: Watch, result: ProbeResult): void {
     const { health, containerId } = watch.target;
+    if (result.isSkipped === true) return;
     if (result.ok) {
       watch.failures = 0;
       watch.hasSucceeded = true;

@@ -15,11 +15,17 @@ import type { ProbeResult, ProbeRunner } from "./prober.ts";
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {
   return {
     async probe(target) {
-      try {
-        return await runProbe({ engine, clock, target });
-      } catch (error) {
-        return { ok: false, answer: `${describeProbe(target)}: ${reasonOf(error)}` };
-      }
+      const result = await runProbe({ engine, clock, target }).catch((error: unknown) => ({
+        ok: false,
+        answer: `${describeProbe(target)}: ${reasonOf(error)}`,
+      }));
+      const { kind } = target.health.probe;
+      if (result.ok || (kind !== "command" && kind !== "shell")) return result;
+      // commands run through the engine, so the failure may be the engine's
+      return engine.ping().then(
+        () => result,
+        () => ({ ...result, isSkipped: true }),
+      );
     },
   };
 }

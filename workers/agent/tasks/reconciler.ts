@@ -16,6 +16,7 @@ import type { RunStore } from "../held/run-store.ts";
 import { imageAfterFailure, runAfter } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
 import { heldByLease } from "../plan/plan-lease.ts";
+import { planOutage } from "../plan/plan-outage.ts";
 import { isItsTurn } from "../plan/turn.ts";
 import {
   type AgentPlan,
@@ -110,6 +111,14 @@ export class Reconciler {
       this.#isScheduled = false;
       if (this.#isRunning) this.#pass();
     });
+  }
+
+  /** Updates the status of tasks while the engine does not answer. */
+  checkWithoutEngine(liveContainers: ReadonlySet<string>): void {
+    const { held, runs, prober } = this.#context;
+    const plan = planOutage({ tasks: held.tasks, runs: runs.all, verdicts: prober.verdicts, liveContainers });
+    this.#record(plan.runs, []);
+    prober.sync(plan.probes);
   }
 
   #pass(): void {

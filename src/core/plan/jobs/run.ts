@@ -128,7 +128,8 @@ function stateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedForGood(current)) return { kind: "failed", task: current };
   // a task for one node waits for that node
-  return current.isOnLostNode && current.record.onlyNode === undefined
+  // a stranded task is replaced after `leaveNode` has ended it
+  return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
     ? { kind: "open", replaces: current }
     : { kind: "active" };
 }
@@ -155,7 +156,8 @@ function leaveNode(builder: PlanBuilder, task: EvaluatedTask): void {
   // a task that is for this node only stays until the drain's deadline
   if (onlyNode !== undefined && (task.isOnLostNode || !isDrainOver(view, task))) return;
   if (task.status?.exhausted === true) return;
-  if (task.isOnLostNode) builder.end(task, `${view.nodeName(nodeId)} is lost`);
+  if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
+  if (task.isOnLostNode) builder.end(task, view.whyLost(task));
   else if (isToLeave(view, task) && withdrawal === undefined) builder.end(task, `${view.nodeName(nodeId)} is draining`);
 }
 

@@ -1,0 +1,37 @@
+// Merges the facts that an agent reports of its node into the known status of that node. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
+import type { NodeStatus } from "../model/records.ts";
+import type { Welcome } from "../protocol/frames.ts";
+
+type Facts = Welcome["node"];
+
+/** A field that the agent leaves out is removed: the problem is over, or an older agent runs now. */
+export function mergeFacts(id: NodeId, known: NodeStatus | undefined, told: Facts, nowMs: number): NodeStatus {
+  const { conditions: _, uncheckedConditions: __, ...facts } = told;
+  const conditions = mergeConditions(known?.conditions ?? {}, told, nowMs);
+  const unseenSinceMs = known?.unseenSinceMs;
+  return {
+    lostAtMs: known?.lostAtMs ?? [],
+    ...facts,
+    ...(told.engineVersion === "" && known !== undefined ? engineFactsOf(known) : {}),
+    id,
+    ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
+    ...(unseenSinceMs === undefined ? {} : { unseenSinceMs }),
+  };
+}
+
+/** An agent that starts while its engine is down does not know these. Without the labels, tasks with constraints on them would be moved. */
+function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
+  return { engineVersion, engineLabels, platform, kernel, resources };
+}
+
+/** A condition keeps its start time for as long as it lasts, also over restarts of the agent. */
+function mergeConditions(known: NodeConditions, told: Facts, nowMs: number): NodeConditions {
+  const unchecked = Object.entries(known).filter(([name]) => told.uncheckedConditions?.some((one) => one === name));
+  return mapConditions({ ...Object.fromEntries(unchecked), ...told.conditions }, ({ reason }, name) => ({
+    reason,
+    sinceMs: known[name]?.sinceMs ?? nowMs,
+  }));
+}

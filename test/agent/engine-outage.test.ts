@@ -1,0 +1,75 @@
+// What an agent does while its container engine does not answer, in the parts that the simulator replaces.
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { expect, onTestFinished, test } from "vitest";
+import { asId } from "../../src/core/model/ids.ts";
+import { EngineError } from "../../src/ports/container-engine.ts";
+import { liveContainers } from "../../workers/agent/host/live-containers.ts";
+import { NodeFactsReader } from "../../workers/agent/host/node-facts.ts";
+import { Prober } from "../../workers/agent/tasks/prober.ts";
+import { createProbeRunner } from "../../workers/agent/tasks/probes.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { FakeEngine } from "../fakes/fake-engine.ts";
+import { template } from "../fakes/world-model.ts";
+
+class StoppedEngine extends FakeEngine {
+  override ping(): Promise<never> {
+    return Promise.reject(new EngineError("unreachable", "the container engine does not answer"));
+  }
+
+  override exec(): Promise<never> {
+    return this.ping();
+  }
+}
+
+class HangingEngine extends FakeEngine {
+  override ping(): Promise<never> {
+    return new Promise(() => {});
+  }
+
+  override info(): Promise<never> {
+    return this.ping();
+  }
+}
+
+test.each([
+  ["does not count while the engine is stopped", StoppedEngine, undefined],
+  ["counts while the engine answers", FakeEngine, false],
+])("a health check whose command cannot be started %s", async (_, Engine, healthy) => {
+  const clock = new FakeClock();
+  const prober = new Prober(createProbeRunner(new Engine(clock), clock), clock, () => {});
+  const health = { ...template().health, probe: { kind: "command", argv: ["true"] } } as const;
+  prober.sync([{ containerId: "c1", taskId: asId("task"), address: "127.0.0.1", health }]);
+  await clock.advance(20_000);
+  expect(prober.verdicts.get("c1")?.healthy).toBe(healthy);
+});
+
+test("an agent that starts while the engine hangs has its node's facts within two seconds", async () => {
+  const clock = new FakeClock();
+  const fixed = { bootId: "boot-1", agentVersion: "1.0.0" };
+  const facts = new NodeFactsReader(new HangingEngine(clock), clock, fixed, () => new Set()).read();
+  await clock.advance(2_000);
+  expect(await Promise.race([facts, Promise.resolve("still waiting")])).toMatchObject({ engineVersion: "" });
+});
+
+test("a container is live if a process that is no zombie is in its cgroup, with cgroup v1 and v2", () => {
+  const proc = mkdtempSync(`${tmpdir()}/davit-proc-`);
+  onTestFinished(() => rmSync(proc, { recursive: true }));
+  const [v1, v2, zombie, threaded] = ["a", "b", "c", "d"].map((digit) => digit.repeat(64));
+  const processes = [
+    ["0::/init.scope", "S", 1],
+    [`4:memory:/docker/${v1}\n0::/`, "S", 1],
+    [`0::/system.slice/docker-${v2}.scope`, "R", 4],
+    [`0::/system.slice/docker-${zombie}.scope`, "Z", 1],
+    [`0::/system.slice/docker-${threaded}.scope`, "Z", 3],
+  ] as const;
+  for (const [at, [cgroup, state, threads]] of processes.entries()) {
+    mkdirSync(`${proc}/${at + 1}`);
+    writeFileSync(`${proc}/${at + 1}/cgroup`, `${cgroup}\n`);
+    writeFileSync(`${proc}/${at + 1}/stat`, `${at + 1} (a) b) ${state} ${"0 ".repeat(16)}${threads} 0 0\n`);
+  }
+  // this process ended after the directory was listed
+  mkdirSync(`${proc}/99`);
+  expect(liveContainers(proc)).toEqual(new Set([v1, v2, threaded]));
+});

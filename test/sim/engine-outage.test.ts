@@ -1,0 +1,231 @@
+// The container engine of one node stops or hangs, with and without its containers. The tests read the views of the API and the real
+// containers and packet rules of the hosts.
+
+import { describe, expect, test } from "vitest";
+import { taskView } from "../../src/api/tasks.ts";
+import type { TaskView } from "../../src/contract/tasks.ts";
+import { deployStack } from "../../src/core/commands/deploy-stack.ts";
+import { updateNode } from "../../src/core/commands/nodes.ts";
+import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
+import { template } from "../fakes/world-model.ts";
+import { type Box, NO_TROUBLE } from "./fakes/machine-engine.ts";
+import { Cluster } from "./world/cluster.ts";
+import type { Host } from "./world/host.ts";
+
+const REPORTED_MS = 10_000;
+const REPLACED_MS = 30_000;
+const HTTP_CHECK = { health: { ...template().health, probe: { kind: "http", port: 80, path: "/" } } } as const;
+
+/** Ways in which an engine fails while its containers keep running. */
+const OUTAGES = {
+  stops: ({ engine }: Host) => engine.daemonDown(true),
+  hangs: ({ engine }: Host) => void (engine.trouble = { ...NO_TROUBLE, hangs: 1 }),
+};
+
+function web(changes: ServiceChanges = {}): ServiceSpec {
+  return serviceOf("shop", "web", { replicas: 1, ...changes });
+}
+
+function deploy(cluster: Cluster, spec: ServiceSpec): void {
+  void cluster.machine.command(deployStack(stackOf("shop", [spec])));
+}
+
+/** Three nodes with this service. `home` runs the container `box`. */
+function running(spec: ServiceSpec): { readonly cluster: Cluster; readonly home: Host; readonly box: Box } {
+  const cluster = new Cluster({ seed: "engine outage", nodes: 3 });
+  cluster.start();
+  cluster.run(3_000);
+  deploy(cluster, spec);
+  cluster.run(30_000);
+  const home = cluster.nodes.find(({ engine }) => engine.running.length > 0);
+  const box = home?.engine.running[0];
+  if (home === undefined || box === undefined) throw new Error("the service does not run");
+  return { cluster, home, box };
+}
+
+function repair({ engine }: Host): void {
+  engine.trouble = NO_TROUBLE;
+  engine.daemonUp();
+}
+
+function isReported({ state }: Cluster, { id }: Host): boolean {
+  return state.nodeStatus.get(id)?.conditions?.engine !== undefined;
+}
+
+/** The tasks that should run. */
+function tasks({ running: coordinating, state }: Cluster): readonly TaskView[] {
+  if (coordinating === undefined) throw new Error("no coordinator runs");
+  const world = coordinating.coordinator.worldOf(state);
+  return [...state.task.values()].filter(({ desired }) => desired === "running").map((task) => taskView(world, task));
+}
+
+function containers({ nodes }: Cluster): readonly Box[] {
+  return nodes.flatMap(({ engine }) => engine.running);
+}
+
+function healthyElsewhere(cluster: Cluster, { name }: Host): number {
+  return tasks(cluster).filter(({ node, healthy }) => node !== name && healthy === true).length;
+}
+
+/** The nodes whose packet rules send connections to this container. */
+function routingTo({ nodes }: Cluster, { request }: Box): readonly Host[] {
+  return nodes.filter(({ rules }) => rules.table.get(request?.task.address ?? "")?.standing === "in");
+}
+
+function isServed(cluster: Cluster): boolean {
+  return containers(cluster).some((box) => routingTo(cluster, box).length > 0);
+}
+
+describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
+  test("its node reports it within 10 s and gets no new tasks, and its working container stays", () => {
+    const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
+    fail(home);
+    cluster.run(REPORTED_MS);
+    expect(isReported(cluster, home)).toBe(true);
+    deploy(cluster, web({ template: HTTP_CHECK, replicas: 4 }));
+    cluster.run(120_000);
+    expect(healthyElsewhere(cluster, home)).toBe(3);
+    expect(tasks(cluster).filter(({ node }) => node === home.name)).toMatchObject([{ healthy: true, attempt: 1 }]);
+    expect(routingTo(cluster, box)).toHaveLength(3);
+    repair(home);
+    cluster.run(60_000);
+    expect(isReported(cluster, home)).toBe(false);
+    expect(home.engine.running).toEqual([box]);
+    expect(containers(cluster)).toHaveLength(4);
+  });
+
+  test("a task whose process is gone leaves load balancing and runs elsewhere, and only one is left afterwards", () => {
+    const { cluster, home, box } = running(web());
+    fail(home);
+    home.engine.exit(box, 137);
+    cluster.run(REPORTED_MS);
+    expect(routingTo(cluster, box)).toEqual([]);
+    expect(tasks(cluster)).toMatchObject([{ state: "failed", reason: expect.stringContaining("Docker does not") }]);
+    cluster.run(REPLACED_MS - REPORTED_MS);
+    expect(healthyElsewhere(cluster, home)).toBe(1);
+    repair(home);
+    expect(cluster.run(120_000, () => !isServed(cluster))).toBe(true);
+    expect(containers(cluster)).toHaveLength(1);
+    expect(tasks(cluster)).toMatchObject([{ healthy: true, reason: "" }]);
+  });
+
+  test("a task whose HTTP check fails leaves load balancing and runs elsewhere", () => {
+    const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
+    fail(home);
+    cluster.run(REPORTED_MS);
+    box.isSick = true;
+    cluster.run(REPLACED_MS);
+    expect(routingTo(cluster, box)).toEqual([]);
+    expect(healthyElsewhere(cluster, home)).toBe(1);
+    expect(tasks(cluster).filter(({ node }) => node === home.name)).toMatchObject([{ healthy: false }]);
+    cluster.run(90_000);
+    repair(home);
+    cluster.run(60_000);
+    expect(home.engine.running).toEqual([]);
+    expect(containers(cluster)).toHaveLength(1);
+  });
+
+  test("tasks that were assigned before the node reported it start elsewhere", () => {
+    const { cluster, home } = running(web());
+    fail(home);
+    deploy(cluster, web({ replicas: 6 }));
+    cluster.run(1_000);
+    expect(tasks(cluster).filter(({ node }) => node === home.name)).toHaveLength(2);
+    cluster.run(REPLACED_MS);
+    expect(healthyElsewhere(cluster, home)).toBe(5);
+    repair(home);
+    cluster.run(120_000);
+    expect(containers(cluster)).toHaveLength(6);
+  });
+
+  test("a drain moves the working task, whose container stops when the engine is back", () => {
+    const { cluster, home, box } = running(web());
+    fail(home);
+    cluster.run(REPORTED_MS);
+    void cluster.machine.command(updateNode({ ref: home.id, patch: { availability: "drain" } }));
+    expect(cluster.run(20_000, () => !isServed(cluster))).toBe(true);
+    expect(tasks(cluster).filter(({ node }) => node === home.name)).toEqual([]);
+    expect(routingTo(cluster, box)).toEqual([]);
+    repair(home);
+    cluster.run(60_000);
+    expect(home.engine.running).toEqual([]);
+  });
+
+  test("an agent that restarts meanwhile keeps the report and the working task, and notices its end", () => {
+    const { cluster, home, box } = running(web());
+    fail(home);
+    cluster.run(REPORTED_MS);
+    home.killAgent();
+    expect(cluster.run(60_000, () => !isReported(cluster, home) || tasks(cluster).length > 1)).toBe(true);
+    expect(routingTo(cluster, box)).toHaveLength(3);
+    home.engine.exit(box, 137);
+    cluster.run(REPLACED_MS);
+    expect(healthyElsewhere(cluster, home)).toBe(1);
+  });
+});
+
+describe("when an engine stops with its containers", () => {
+  test("a restart within a few seconds moves no task", () => {
+    const { cluster, home } = running(web());
+    home.engine.daemonDown(false);
+    cluster.run(8_000);
+    repair(home);
+    cluster.run(60_000);
+    expect(cluster.state.task.size).toBe(1);
+    expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true }]);
+  });
+
+  test("a task with local data waits, says why, and starts there again", () => {
+    const { cluster, home } = running(web({ volume: "shop_data" }));
+    home.engine.daemonDown(false);
+    cluster.run(300_000);
+    const reason = `volume shop_data: its data is on ${home.name}, which is waiting for Docker to answer`;
+    expect(tasks(cluster)).toMatchObject([{ state: "failed", reason }]);
+    repair(home);
+    cluster.run(20_000);
+    expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true, reason: "" }]);
+  });
+
+  test("a task is replaced only after replace_after", () => {
+    const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
+    home.engine.daemonDown(false);
+    cluster.run(119_000);
+    expect(tasks(cluster)).toHaveLength(1);
+    cluster.run(20_000);
+    expect(healthyElsewhere(cluster, home)).toBe(1);
+  });
+
+  test("a drain does not wait for replace_after", () => {
+    const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
+    home.engine.daemonDown(false);
+    cluster.run(REPORTED_MS);
+    void cluster.machine.command(updateNode({ ref: home.id, patch: { availability: "drain" } }));
+    cluster.run(15_000);
+    expect(tasks(cluster)).toMatchObject([{ healthy: true }]);
+  });
+
+  test("the task of a host that boots without its engine runs elsewhere", () => {
+    const { cluster, home } = running(web());
+    home.powerOff();
+    home.powerOn();
+    home.engine.daemonDown(false);
+    cluster.run(REPLACED_MS);
+    expect(isReported(cluster, home)).toBe(true);
+    expect(healthyElsewhere(cluster, home)).toBe(1);
+  });
+
+  test("an update of a global service goes on without that node, which follows later", () => {
+    const global = (image: string): ServiceSpec => web({ mode: { kind: "global" }, image });
+    const { cluster, home } = running(global("web:v1"));
+    const images = (): unknown => containers(cluster).map(({ request }) => request?.task.container.image);
+    home.engine.daemonDown(false);
+    cluster.run(REPORTED_MS);
+    deploy(cluster, global("web:v2"));
+    cluster.run(60_000);
+    expect(images()).toEqual(["web:v2", "web:v2"]);
+    repair(home);
+    cluster.run(60_000);
+    expect(images()).toEqual(["web:v2", "web:v2", "web:v2"]);
+  });
+});

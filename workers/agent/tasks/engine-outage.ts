@@ -1,0 +1,80 @@
+// Keeps the agent useful while the container engine does not answer: has the tasks checked without the engine, and provides the node's
+// engine condition for the coordinator.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { Welcome } from "../../../src/core/protocol/frames.ts";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import { EngineError } from "../../../src/ports/container-engine.ts";
+
+/** Each check reads one small file for every process of the host. */
+const CHECK_EVERY_MS = 1_000;
+/** A broken connection that is back within this time is not reported. */
+const REPORT_AFTER_MS = 2_000;
+
+type EngineOutageContext = {
+  readonly clock: Clock;
+  readonly checkTasks: () => void;
+  /** `facts` has changed. */
+  readonly onChange: () => void;
+};
+
+type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions">;
+
+export class EngineOutage {
+  readonly #context: EngineOutageContext;
+  #facts: ConditionFacts = { uncheckedConditions: ["engine"] };
+  /** `sinceMs` is boot time. Undefined while the engine answers. */
+  #outage: { readonly sinceMs: number; readonly reason: string } | undefined;
+  #timer: Timer | undefined;
+
+  constructor(context: EngineOutageContext) {
+    this.#context = context;
+  }
+
+  get facts(): ConditionFacts {
+    return this.#facts;
+  }
+
+  /** Call it after each failed attempt to reach the engine. */
+  failed(error: unknown): void {
+    this.#outage = { sinceMs: this.#outage?.sinceMs ?? this.#context.clock.bootMs(), reason: reasonFor(error) };
+    this.#timer ??= this.#checkLater();
+  }
+
+  /** The engine answers. */
+  end(): void {
+    this.stop();
+    this.#report({});
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#outage = undefined;
+  }
+
+  #checkLater(): Timer {
+    return this.#context.clock.after(CHECK_EVERY_MS, () => this.#check());
+  }
+
+  #check(): void {
+    if (this.#outage === undefined) return;
+    const { sinceMs, reason } = this.#outage;
+    this.#timer = this.#checkLater();
+    this.#context.checkTasks();
+    // timers may fire a moment early
+    const isLasting = this.#context.clock.bootMs() - sinceMs > REPORT_AFTER_MS - CHECK_EVERY_MS / 2;
+    if (isLasting) this.#report({ conditions: { engine: { reason } } });
+  }
+
+  #report(facts: ConditionFacts): void {
+    if (JSON.stringify(facts) === JSON.stringify(this.#facts)) return;
+    this.#facts = facts;
+    this.#context.onChange();
+  }
+}
+
+function reasonFor(error: unknown): string {
+  if (!(error instanceof EngineError) || error.fault === "unreachable") return "Docker does not answer";
+  return error.fault === "timeout" ? "Docker does not answer in time" : `Docker does not work (${reasonOf(error)})`;
+}
