@@ -8,7 +8,7 @@ import type { NextTick } from "../core/model/job.ts";
 import type { EpochChain } from "../core/model/lease.ts";
 import type { Node } from "../core/model/records.ts";
 import type { Measured, NodeProgress, State, World } from "../core/model/world.ts";
-import type { Clock, Timer } from "../ports/clock.ts";
+import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
@@ -75,7 +75,7 @@ export class Coordinator {
   readonly #contacts = new Map<NodeId, Contact>();
   /** What the nodes had acknowledged at the last look. Undefined when the set of nodes that count has changed. */
   #known: Acknowledged | undefined;
-  #acknowledgedSoon: Timer | undefined;
+  #isRoutesCheckScheduled = false;
 
   constructor(input: CoordinatorInput) {
     this.#input = input;
@@ -228,7 +228,7 @@ export class Coordinator {
 
   /** Runs once per turn of the event loop, however many nodes reported, because it looks at all nodes. */
   #lookAtAcknowledged(): void {
-    this.#acknowledgedSoon = undefined;
+    this.#isRoutesCheckScheduled = false;
     const known = this.#known;
     this.#known = this.#acknowledged();
     // the planner uses only these two values
@@ -309,7 +309,8 @@ export class Coordinator {
         if (progress.routesApplied !== undefined)
           this.#contacts.set(id, { sessions: this.contactOf(id).sessions, isSettled: true });
         this.#progress.set(id, { workApplied: 0, routesApplied: 0, ...this.#progress.get(id), ...progress });
-        this.#acknowledgedSoon ??= clock.after(0, () => this.#lookAtAcknowledged());
+        if (!this.#isRoutesCheckScheduled) clock.after(0, () => this.#lookAtAcknowledged());
+        this.#isRoutesCheckScheduled = true;
       },
       leaving: (id, isLeaving) => {
         this.#leaving.note(id, isLeaving);

@@ -57,6 +57,11 @@ export class PresenceLoop extends Controller {
     this.#judge();
   }
 
+  override stop(): void {
+    super.stop();
+    this.#soon?.cancel();
+  }
+
   protected override reconcile(): NextRunMs {
     this.#judge();
     return TICK_MS;

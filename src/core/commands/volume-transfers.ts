@@ -306,9 +306,9 @@ export function endTransfer<Result = void>(
 
 /** Adds one event for each volume of the transfer. */
 function addEvents(draft: Draft, state: State, { volumeIds, from }: VolumeTransfer, type: string, text: string): void {
-  const operation = from === undefined ? "import" : "move";
+  const operation = from === undefined ? "import of" : "move of";
   for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
-    draft.event(eventOf(volume, type, `${operation} of volume ${volume.name}: ${text}`));
+    draft.event(eventOf(volume, type, `${operation} volume ${volume.name}: ${text}`));
 }
 
 function eventOf({ id, name }: Volume, type: string, message: string): EventDraft {
