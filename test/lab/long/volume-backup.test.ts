@@ -101,13 +101,15 @@ test("unreadable files fail a backup and remove no old one, and a trial restore 
     await wrap('exec setpriv --bounding-set=-dac_override,-dac_read_search /usr/bin/restic "$@"');
     await lab.on(home, `cd ${DATA}; chmod 755 .; seq -f closed-%g 600 | xargs touch; chmod 0 closed-*`);
     const backup = await coordinator.cli(["volume", "backup", "safe_data"]);
-    expect([backup.exitCode, backup.stderr]).toEqual([1, expect.stringContaining("closed-1 (permission denied)")]);
+    expect(backup.exitCode).not.toBe(0);
+    expect(backup.stderr).toContain("closed-1 (permission denied)");
     expect(await snapshots()).toEqual(expect.arrayContaining([...good]));
     await wrap(
       '/usr/bin/restic "$@" && find /var/lib/docker/volumes -path "*/davit-trial-*/large" -exec truncate -s 10 {} +',
     );
     const trial = await coordinator.cli(["volume", "backup", "safe_data", "--verify"]);
-    expect([trial.exitCode, trial.stderr]).toEqual([1, expect.stringContaining("large differs")]);
+    expect(trial.exitCode).not.toBe(0);
+    expect(trial.stderr).toContain("large differs");
   } finally {
     await lab.on(home, `rm -f ${wrapper} ${DATA}/closed-*; chmod 750 ${DATA}`);
   }

@@ -116,6 +116,12 @@ test("an archive becomes the data of a volume, and comes out the same; one that 
     await mustShell(`$davit volume export ported_data | tar -x -p -C ${folder}/out`);
     const list = `find . ! -type d -printf '%y %m %U %G %s %Ts %p %l\\n' -o -printf '%y %m %U %G %p\\n' | sort; find . -type f -print0 | sort -z | xargs -0 sha256sum`;
     expect(await mustShell(`cd ${folder}/out && ${list}`)).toBe(await mustShell(`cd ${folder}/in && ${list}`));
+    // the user 33 has a name on the hosts, which must not take the place of its number
+    const acl = "user::rw-\nuser:33:r--\ngroup::r--\nmask::r--\nother::---";
+    const extras = `--format=posix --pax-option='SCHILY.xattr.trusted.mark:=1,SCHILY.acl.access:=${acl}'`;
+    await mustShell(`tar -c ${extras} -C ${folder}/in deep/greeting | $davit volume import ported_data`);
+    const exported = await mustShell("$davit volume export ported_data");
+    for (const text of ["user:33:r--", "trusted.mark=1"]) expect(exported).toContain(text);
     expect(await incoming()).toBe("");
   } finally {
     rmSync(folder, { recursive: true, force: true });
