@@ -16,7 +16,7 @@ import { iso, maybe } from "./time.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
 export function volumeView(state: State, volume: Volume): VolumeView {
-  const { id, name, stack, driver, external, index, replica } = volume;
+  const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
   const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
   const old = oldCopiesOf(state, volume);
   const removed = ids.filter((nodeId) => !state.node.has(nodeId));
@@ -35,6 +35,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(old.length === 0 ? {} : { oldOn: old.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(replacedIn === undefined ? {} : { replaced: { volume: replacedIn, at: iso(volume.createdAtMs) } }),
     ...maybe("copy", copyView(state, volume)),
     ...maybe("transfer", transferView(state, volume)),
     ...maybe("backup", volumeBackupView(state, volume)),

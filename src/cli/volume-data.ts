@@ -71,7 +71,7 @@ export const volumeImport = buildCommand<
   docs: {
     brief: "replace the data of a volume with a tar archive from standard input",
     fullDescription:
-      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data is deleted. If the transfer is interrupted, or the archive has no files, nothing changes.",
+      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data stays as a volume of its own until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),

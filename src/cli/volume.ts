@@ -46,24 +46,26 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 });
 
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
-  const rows = volumes.map(({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup }) => {
-    const copied = copy === undefined ? [] : [copy.node];
-    const places = [
-      ...nodes,
-      ...removedNodes.map((node) => `${node} (removed)`),
-      ...copied.map((node) => `${node} (${renderAge(copy, nowMs)})`),
-      ...oldOn.map((node) => `${node} (old copy)`),
-    ];
-    const counted = [...nodes, ...copied, ...oldOn].map((node) => renderSize(sizes, name, node));
-    return [
-      name,
-      driver,
-      places.join(", ") || "-",
-      counted.join(", ") || "-",
-      services.join(", ") || "-",
-      backup === undefined ? "" : renderBackup(backup, nowMs),
-    ];
-  });
+  const rows = volumes.map(
+    ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced }) => {
+      const copied = copy === undefined ? [] : [copy.node];
+      const places = [
+        ...nodes,
+        ...removedNodes.map((node) => `${node} (removed)`),
+        ...copied.map((node) => `${node} (${renderAge(copy, nowMs)})`),
+        ...oldOn.map((node) => `${node} (old copy)`),
+      ];
+      const counted = [...nodes, ...copied, ...oldOn].map((node) => renderSize(sizes, name, node));
+      return [
+        name,
+        driver,
+        places.join(", ") || "-",
+        counted.join(", ") || "-",
+        services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${ago(replaced.at, nowMs)} ago)`),
+        backup === undefined ? "" : renderBackup(backup, nowMs),
+      ];
+    },
+  );
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
 }
 
@@ -138,7 +140,7 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   docs: {
     brief: "delete old copies of data; with --all also volumes that no service uses",
     fullDescription:
-      "Deletes old copies that davit volume move and davit volume forget have left on nodes. The command lists what it will delete, and asks.",
+      "Deletes old copies that davit volume move and davit volume forget have left on nodes, and the data that davit volume import and davit volume restore have replaced. The command lists what it will delete, and asks.",
   },
   parameters: {
     flags: {
@@ -152,7 +154,9 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   async func({ all, yes, detach, timeout }) {
     const client = await this.client();
     const volumes = await client("GET /v1/volumes");
-    const unused = volumes.filter(({ services = [], external }) => all && services.length === 0 && !external);
+    const unused = volumes.filter(
+      ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
+    );
     const copied = volumes.filter((volume) => volume.oldOn !== undefined && !unused.includes(volume));
     if (unused.length + copied.length === 0) return say(this, "there is nothing to delete");
     const sizes = await listIfKnown(client("GET /v1/volume-sizes"));

@@ -26,6 +26,8 @@ const volumeSchema = z
     removedNodes: optional(z.array(text)),
     /** Names of nodes with an old copy of its data, which nothing uses. Absent: none. */
     oldOn: optional(z.array(text)),
+    /** It holds the data that an import or a restore replaced in another volume at that time. Absent: an ordinary volume. */
+    replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
     /** The second copy of its data, if it has one (`x-davit.copies`). */
     copy: optional(
       z.object({

@@ -226,6 +226,8 @@ export type Placing = {
   readonly labels: Readonly<Record<string, string>>;
   /** Without incoming data nothing is new. */
   readonly isOptional?: boolean;
+  /** A new volume that takes the replaced data, unless there is none. Absent: that data is deleted. */
+  readonly keepAs?: string | undefined;
 };
 
 /** A file beside the data of a copy: when the volume was as the copy is, and on which node. */
@@ -237,7 +239,7 @@ export const TRANSFER_MARK = "davit-transfer";
 /** What the script says when there is nothing to put in place. */
 export const DATA_GONE = "the new data is not there any more";
 
-/** Puts incoming data in the place of a volume. Until the last renaming the old data is there. */
+/** Puts incoming data in the place of a volume. Until the last renaming the old data is there. Prints the path of `keepAs` if it exists. */
 export function placeArgv({
   incoming,
   volume,
@@ -245,10 +247,11 @@ export function placeArgv({
   replaces,
   labels,
   isOptional = false,
+  keepAs = "",
 }: Placing): readonly string[] {
   return volumeScript(
-    `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4
-shift 4
+    `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4 keep=$5
+shift 5
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
 target=$(place "$volume" 2>/dev/null) || { docker volume create "$@" "$volume" >/dev/null; target=$(place "$volume"); }
@@ -260,7 +263,13 @@ if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then
       echo "there is data in a volume $volume already, which is not from this cluster: delete or rename it" >&2; exit 1
     fi
     rm -rf "$aside"
-    mv -T "$target" "$aside"
+    if [ -n "$keep" ] && [ -n "$(ls -A "$target")" ]; then
+      docker volume create "$keep" >/dev/null
+      kept=$(place "$keep")
+      mv -T "$target" "$kept"
+    else
+      mv -T "$target" "$aside"
+    fi
   fi
   printf %s "$transfer" >"$mark"
   mv -T "$source" "$target"
@@ -270,11 +279,13 @@ elif [ "$(cat "$mark" 2>/dev/null)" != "$transfer" ]; then
   echo "${DATA_GONE}" >&2; exit 1
 fi
 rm -rf "$aside"
-docker volume rm "$incoming" >/dev/null 2>&1 || true`,
+docker volume rm "$incoming" >/dev/null 2>&1 || true
+[ -z "$keep" ] || place "$keep" 2>/dev/null || true`,
     incoming,
     volume,
     transferId,
     replaces ? "yes" : "no",
+    keepAs,
     ...Object.entries(labels).flatMap(([key, value]) => ["--label", `${key}=${value}`]),
   );
 }

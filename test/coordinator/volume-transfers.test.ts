@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { VolumeTransfers } from "../../src/coordinator/nodes/volume-transfers.ts";
-import { moveVolume } from "../../src/core/commands/volume-transfers.ts";
+import { importVolume, moveVolume } from "../../src/core/commands/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State, World } from "../../src/core/model/world.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
@@ -58,10 +58,11 @@ class Story {
           if (this.failing.copy !== undefined) throw this.failing.copy;
           await call(isLast ? "copy last" : "copy");
         },
-        place: async () => {
+        place: async (_node, _volume, { keepAs }) => {
           this.placedAtMs.push(this.clock.bootMs());
           if (this.failing.place !== undefined) throw this.failing.place;
           await call("place");
+          return keepAs !== undefined;
         },
         discard: async () => void (this.hasStagedData = false),
         tidy: async () => undefined,
@@ -105,6 +106,7 @@ test("a move arrives in spite of failures and restarts, or is given up after thr
       shop.go();
       const isGivenUp = story.events.some((event) => event.includes("given up after 3 failures"));
       expect([shop.place, story.isClean]).toEqual([isGivenUp ? shop.home : shop.other, true]);
+      expect(shop.world.state.volume.size).toBe(1);
       if (isGivenUp) return expect(given.filter((fate) => fate === "fails").length).toBeGreaterThanOrEqual(3);
       expect(story.done.slice(-2)).toEqual(["copy last", "place"]);
     }),
@@ -150,4 +152,15 @@ test("a move that is cancelled between two tries leaves no data on the target", 
   story.move(shop.home);
   await clock.advance(10);
   expect([story.hasStagedData, story.stops]).toEqual([false, 0]);
+});
+
+test("an import keeps the replaced data as a volume on the same node, also if the coordinator restarts", async () => {
+  const story = new Story(["dies"]);
+  const { shop } = story;
+  shop.run(importVolume({ ref: "data", worldOf: story.worldOf }));
+  expect(await story.run()).toBe(true);
+  const { volume, volumePin } = shop.world.state;
+  const kept = [...volume.values()].filter(({ replacedIn }) => replacedIn === "data");
+  expect(kept.map(({ id }) => volumePin.get(id)?.nodeIds)).toEqual([[shop.home]]);
+  expect(story.events.at(-1)).toContain(`its previous data stays as volume ${kept[0]?.name} until davit volume prune`);
 });

@@ -142,3 +142,27 @@ test("a second try of a move replaces the data that its first try put in place, 
   await expect(place("t2", "third")).rejects.toThrow("there is data in a volume data already");
   expect(sh("cat volumes/data/_data/file")).toBe("second");
 });
+
+test("an import that is killed at any point and run again keeps the replaced data, unless the volume was empty", async () => {
+  const argv = placeArgv({
+    incoming: "incoming",
+    volume: "data",
+    transferId: "t1",
+    replaces: true,
+    labels: {},
+    keepAs: "kept",
+  });
+  const prepare = "rm -rf volumes; mkdir -p volumes/{data,incoming}/_data; echo new > volumes/incoming/_data/file";
+  let isKilled = true;
+  for (let at = FIRST_OWN; isKilled; at++) {
+    sh(`${prepare}; echo old > volumes/data/_data/file`);
+    isKilled = await run(killedAt(argv, at)).then(
+      () => false,
+      () => true,
+    );
+    expect((await run(argv)).toString()).toContain("volumes/kept/_data");
+    expect([at, sh("cat volumes/{data,kept}/_data/file")]).toEqual([at, "new\nold"]);
+  }
+  sh(prepare);
+  expect([(await run(argv)).toString(), sh("ls volumes")]).toEqual(["", "data"]);
+});

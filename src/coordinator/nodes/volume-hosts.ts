@@ -18,6 +18,7 @@ import {
   incomingName,
   listArgv,
   placeArgv,
+  type Placing,
   receiveArgv,
   removeArgv,
   sendArgv,
@@ -46,12 +47,12 @@ export type VolumeHosts = {
     volume: Volume,
     transfer: Pick<MoveCheck, "transferId" | "replaces">,
   ) => Promise<void>;
-  /** Puts the data that has arrived in the volume's place. */
+  /** Puts the data that has arrived in the volume's place. Resolves with true if the volume `keepAs` holds replaced data. */
   readonly place: (
     node: Node,
     volume: Volume,
-    how: { readonly transferId: string; readonly replaces: boolean },
-  ) => Promise<void>;
+    how: Pick<Placing, "transferId" | "replaces" | "keepAs">,
+  ) => Promise<boolean>;
   /** Deletes data that has arrived and is not wanted any more. Never rejects. */
   readonly discard: (node: Node, volume: Volume) => Promise<void>;
   /** Deletes what copying has left on the node that a volume came from. Never rejects. */
@@ -108,7 +109,8 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
       }),
     place: async (node, { id, name, labels }, how) => {
       const allLabels = { ...labels, "davit.cluster": clusterId };
-      await drain(stream(node, placeArgv({ ...how, incoming: incomingName(id), volume: name, labels: allLabels })));
+      const argv = placeArgv({ ...how, incoming: incomingName(id), volume: name, labels: allLabels });
+      return (await textOf(stream(node, argv))).trim() !== "";
     },
     // an upload in progress uses the same staging volume
     discard: async (node, volume) => (receiving.has(volume.id) ? undefined : await discard(node, volume)),

@@ -1,6 +1,7 @@
 // Brings data of volumes to their nodes, step by step. Each step is found anew from the state, and may be cut off and run again. So a
 // coordinator that starts in the middle continues.
 
+import { replacedDataName } from "../../core/commands/replaced-data.ts";
 import {
   endTransfer,
   holdTransfer,
@@ -110,9 +111,13 @@ export class VolumeTransfers extends Controller {
       await queue.commit(refusal === undefined ? holdTransfer(id, worldOf, clock.nowMs()) : endTransfer(id, refusal));
     } else {
       if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
-      for (const volume of volumes)
-        await hosts.place(to, volume, { transferId: id, replaces: hasData(state, volume, to) });
-      await queue.commit(transferArrived(id));
+      let keepsReplaced = false;
+      for (const volume of volumes) {
+        // a move replaces only an older copy of the same data
+        const keepAs = from === undefined ? replacedDataName(volume, transfer) : undefined;
+        keepsReplaced = await hosts.place(to, volume, { transferId: id, replaces: hasData(state, volume, to), keepAs });
+      }
+      await queue.commit(transferArrived(id, keepsReplaced));
     }
   }
 

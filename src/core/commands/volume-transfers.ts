@@ -12,6 +12,7 @@ import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State, World } from "../model/world.ts";
 import { bestNodeFor, whyNotThere } from "../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { recordReplacedData, replacedDataName } from "./replaced-data.ts";
 import { mounts } from "./volume-users.ts";
 import { Draft } from "./draft.ts";
 import { putPin } from "./node-data.ts";
@@ -244,8 +245,8 @@ function changed(record: VolumeTransfer): CommandOutcome<void> {
   return draft.finish(undefined);
 }
 
-/** The data is in place: services use it from now on. What a move leaves behind becomes an old copy. */
-export function transferArrived(id: VolumeTransfer["id"]): Update {
+/** The data is in place: services use it from now on. What a move leaves behind becomes an old copy. `keepsReplaced`: the node has kept the data that an import replaced. */
+export function transferArrived(id: VolumeTransfer["id"], keepsReplaced = false): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
@@ -262,9 +263,13 @@ export function transferArrived(id: VolumeTransfer["id"]): Update {
       if (volume === undefined) continue;
       const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
       draft.change(from === undefined ? withDataOn(pin, to) : movedPin(pin, from, to));
+      if (keepsReplaced) recordReplacedData(draft, volume, transfer);
+      const kept = keepsReplaced
+        ? `; its previous data stays as volume ${replacedDataName(volume, transfer)} until davit volume prune`
+        : "";
       draft.event(
         from === undefined
-          ? eventOf(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}`)
+          ? eventOf(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${kept}`)
           : eventOf(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}`),
       );
     }

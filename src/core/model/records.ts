@@ -300,6 +300,8 @@ export type Volume = VolumeSpec & {
   readonly replica?: { readonly of: string; readonly slot: number };
   /** The stack whose file set `backup` and `copy`, if that stack does not own the volume. */
   readonly settingsStack?: string;
+  /** It holds the data that an import or a restore replaced in the volume with this name. */
+  readonly replacedIn?: string;
   readonly id: VolumeId;
   readonly index: number;
   readonly createdAtMs: WallMs;

@@ -67,6 +67,7 @@ test("a schedule makes backups without a restart, the next ones send only what h
   expect(Number(/up: ([\d.]+) MiB of 28\.6 MiB were new/.exec(said)?.[1])).toBeLessThan(18);
   expect(await lab.on(home, `cat ${DATA}/log; ls ${DATA}`)).toMatch(/^(after\n)+large\nlog$/);
   expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored: 3 files");
+  await cluster.coordinator.must(["volume", "prune", "--yes"]);
   expect(await lab.on(home, "docker volume ls -q")).toBe("safe_data");
 }, 900_000);
 

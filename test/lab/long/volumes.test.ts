@@ -123,6 +123,12 @@ test("an archive becomes the data of a volume, and comes out the same; one that 
     const exported = await mustShell("$davit volume export ported_data");
     for (const text of ["user:33:r--", "trusted.mark=1"]) expect(exported).toContain(text);
     expect(await incoming()).toBe("");
+    // the replaced data can be brought back until it is pruned
+    const [kept = "no name"] = /ported_data\.replaced-\w+/.exec(told) ?? [];
+    await mustShell(`$davit volume export ${kept} | $davit volume import ported_data`);
+    expect(await coordinator.must(["service", "exec", "ported_db", "--", "ls", "/data"])).toBe("old");
+    await coordinator.must(["volume", "prune", "--yes"]);
+    for (const node of cluster.nodes) expect(await lab.on(node, "docker volume ls -q")).not.toContain("replaced");
   } finally {
     rmSync(folder, { recursive: true, force: true });
     await stack.remove();
