@@ -7,7 +7,8 @@ import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
 import { KEPT_TASKS_PER_SLOT, KEPT_VERSIONS, type Service, type Task } from "../../../src/core/model/records.ts";
 import { type Rollout } from "../../../src/core/model/rollout.ts";
 import { isJobMode } from "../../../src/core/model/service-spec.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
+import { applyChanges, copyState, type State, versionKey } from "../../../src/core/model/world.ts";
+import { clockChanges } from "../../../src/core/plan/clock-steps.ts";
 import { plan } from "../../../src/core/plan/plan.ts";
 import { isPaused } from "../../../src/core/facts/rollouts.ts";
 import { changesOf, describeStep } from "../../../src/core/plan/step.ts";
@@ -261,11 +262,14 @@ export function overlooked(cluster: Cluster): readonly Shortfall[] {
 function notPlanned({ running }: Cluster): readonly Shortfall[] {
   if (running === undefined) return [];
   const { coordinator, queue, clock } = running;
-  const { steps } = plan(coordinator.worldOf(queue.state), clock.nowMs(), idSourceFrom("again"), nextTick);
-  const [first] = steps.filter((step) => changesOf(step, queue.state).length > 0);
+  // the coordinator moves stored times with a stepped wall clock before it plans
+  const state = copyState(queue.state);
+  applyChanges(state, clockChanges(state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }));
+  const { steps } = plan(coordinator.worldOf(state), clock.nowMs(), idSourceFrom("again"), nextTick);
+  const [first] = steps.filter((step) => changesOf(step, state).length > 0);
   return first === undefined
     ? []
-    : [{ invariant: "L3", sentence: `planning again would ${describeStep(first, queue.state)}` }];
+    : [{ invariant: "L3", sentence: `planning again would ${describeStep(first, state)}` }];
 }
 
 // --- S21
