@@ -1,8 +1,9 @@
-// Chooses the role: coordinator (up), agent, runtime of a function, or command line. Everything heavy is imported only by the role that needs it.
+// Starts the binary in one of its roles: coordinator (`up`), agent, function runtime or CLI. Each role imports its
+// heavy modules only when it runs.
 
 import process from "node:process";
 
-/** What the command line needs of the coordinator's code. */
+/** The coordinator code that the CLI needs, loaded on demand. */
 const ofCoordinator = {
   restorer: async () => (await import("./coordinator/main.ts")).createDataRestorer(),
   helpOfUp: async () => (await import("./coordinator/options.ts")).UP_HELP,
@@ -32,6 +33,6 @@ async function main(argv: readonly string[]): Promise<number> {
   }
 }
 
-// no top-level await: bytecode, with which a command starts in a quarter of the time, does not allow it.
-// Open handles of libraries must not keep a finished command alive.
+// Top-level await is avoided because bytecode does not support it, and bytecode cuts start-up time to a quarter. The
+// explicit exit keeps libraries' open handles from blocking a finished command.
 void main(process.argv.slice(2)).then((code) => process.exit(code));

@@ -1,4 +1,5 @@
-// After each test: in whatever state it left a world, the planner comes to rest there, and planning again changes nothing.
+// Checks after each test that the planner reaches a steady state in every world that the test created, and that
+// planning again changes nothing.
 
 import { afterEach, expect } from "vitest";
 import { WORLDS } from "./fakes/world-model.ts";

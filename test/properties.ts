@@ -1,5 +1,5 @@
-// Properties are tried on the same values in each run, so that a change is judged by what it does and not by chance. To look further:
-// PROPERTY_SEED=7 (any whole number), and PLANNER_RUNS=5000 for the planner's random worlds.
+// Fixes the seed of property tests, so that every run uses the same values and results do not depend on chance. To try
+// more values, set PROPERTY_SEED to any integer, and PLANNER_RUNS=5000 for the planner's random worlds.
 
 import fc from "fast-check";
 

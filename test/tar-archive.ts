@@ -1,4 +1,4 @@
-// Archives for tests, written by the real tar.
+// Creates archives for tests with the real tar.
 
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,4 +1,5 @@
-// Before the tests: a temporary directory of the run's own, so that nothing of it is left behind, whatever failed.
+// Gives each test run its own temporary directory and removes it afterwards, so that even failed tests leave no files
+// behind.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

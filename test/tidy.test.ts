@@ -1,5 +1,6 @@
-// The repository checks itself: import rules, style, titles, the table of faults, what is in the repository. Each import rule has a planted violation, made
-// in a folder of its own, that must be caught by tidy, and by oxlint where oxlint holds the import rule too.
+// Checks the repository's conventions: import rules, style, test titles, the fault table and dependencies. Each import
+// rule is tested with a planted violation, which the checks in test/tidy must catch. If oxlint also enforces the rule,
+// it must catch the violation too, in a temporary folder.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -24,7 +25,7 @@ import { IMPORT_RULES, violations } from "./tidy/import-rules.ts";
 const HEADER = "// A planted file.\n";
 const code = sources(isCode);
 
-/** Where a planted file of a module lies, and how it would import a file of another module. */
+/** Returns the path of a planted file in a module. */
 function plantedIn(module: string): string {
   if (module === "main") return "src/main.ts";
   return module.startsWith("workers/") ? `${module}/planted.ts` : `src/${module}/planted.ts`;
@@ -45,22 +46,22 @@ const forbidden = modules
   );
 
 describe("import rules", () => {
-  test("every import goes downwards", () => {
+  test("every import in the repository follows the import rules", () => {
     expect(code.flatMap(violations)).toEqual([]);
   });
 
-  test.each(forbidden)("a planted import of %s → %s is caught", (module, other) => {
+  test.each(forbidden)("a forbidden import from %s to %s is reported", (module, other) => {
     const path = plantedIn(module);
     expect(violations({ path, text: HEADER + importOf(path, other) })).toHaveLength(1);
   });
 
-  test("a planted package in core is caught", () => {
+  test("a package import in core is reported", () => {
     const text = `${HEADER}import { readFileSync } from "node:fs";\nimport { z } from "zod";\n`;
     expect(violations({ path: "src/core/planted.ts", text })).toHaveLength(2);
     expect(violations({ path: "src/core/model/planted.ts", text })).toHaveLength(2);
   });
 
-  test("an adapter constructed outside of the composition roots is caught", () => {
+  test("an adapter import outside the composition roots is reported", () => {
     const system = `${HEADER}import { createSystemClock } from "../system/clock.ts";\n`;
     const store = `${HEADER}import { openStore } from "../store/open.ts";\n`;
     expect(violations({ path: "src/coordinator/planted.ts", text: system })).toHaveLength(1);
@@ -68,12 +69,12 @@ describe("import rules", () => {
     expect(violations({ path: "src/coordinator/main.ts", text: system + store })).toEqual([]);
   });
 
-  test("the agent's use of the issuer's signer is caught", () => {
+  test("an import of the issuer's signer in the agent is reported", () => {
     const text = `${HEADER}import { createSigner } from "../../src/auth/signer.ts";\n`;
     expect(violations({ path: "workers/agent/planted.ts", text })).toHaveLength(1);
   });
 
-  test("a schema that an agent or a command would load is caught; types and plain values are not", () => {
+  test("a schema import in the agent or the CLI is reported, but imports of types and plain constants are allowed", () => {
     const schema = `${HEADER}import { type TaskView, taskSchema } from "../contract/tasks.ts";\n`;
     const types = `${HEADER}import type {\n  TaskView,\n} from "../contract/tasks.ts";\nexport type * from "../contract/nodes.ts";\n`;
     const words = `${HEADER}import { TASK_STATES } from "../contract/words.ts";\n`;
@@ -83,12 +84,12 @@ describe("import rules", () => {
     expect(violations({ path: "src/contract/words.ts", text: `${HEADER}import { z } from "zod";\n` })).toHaveLength(1);
   });
 
-  test("a module that is not on the plan is caught", () => {
+  test("a module that the import rules do not list is reported", () => {
     expect(violations({ path: "src/helpers/planted.ts", text: HEADER })).toHaveLength(1);
   });
 });
 
-/** What is planted for oxlint: the file, and the rule that must catch it. */
+/** Violations planted for oxlint, each with its file and the rule that must report it. */
 const PLANTED: readonly (readonly [what: string, path: string, text: string, rule: string])[] = [
   [
     "a package in core",
@@ -139,7 +140,10 @@ const PLANTED: readonly (readonly [what: string, path: string, text: string, rul
 
 describe("oxlint", () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-tidy-"));
-  /** "path rule" of all that was found in the planted files, by one run: starting it takes longer than what it does. */
+  /**
+   * "path rule" for each finding in the planted files. One oxlint run covers them all, because its startup takes longer
+   * than the linting.
+   */
   let found: readonly string[] = [];
   const imports: Record<string, string> = {};
 
@@ -153,7 +157,7 @@ describe("oxlint", () => {
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  /** Lints planted files under the project's own rules. */
+  /** Lints the planted files with the project's configuration. */
   function lint(planted: Readonly<Record<string, string>>): readonly string[] {
     for (const file of [".oxlintrc.json", "tsconfig.json", "package.json"])
       cpSync(join(ROOT, file), join(folder, file));
@@ -163,7 +167,7 @@ describe("oxlint", () => {
       writeFileSync(join(folder, path), HEADER + text);
     }
     const argv = ["--format", "json", ...Object.keys(planted)];
-    // a file gets all of it: oxlint may end before a busy reader has emptied a pipe
+    // Writes to a file, because oxlint may exit before a busy reader has drained a pipe.
     const output = openSync(join(folder, "report.json"), "w");
     spawnSync(join(ROOT, "node_modules", ".bin", "oxlint"), argv, {
       cwd: folder,
@@ -176,18 +180,21 @@ describe("oxlint", () => {
     return report.diagnostics.map(({ code: rule = "", filename }) => `${filename} ${rule}`);
   }
 
-  test("every import rule that oxlint holds catches a planted import", () => {
+  test("oxlint reports a planted violation of every import rule that it enforces", () => {
     expect(Object.keys(imports).length).toBeGreaterThan(50);
     const missed = Object.keys(imports).filter((path) => !found.includes(`${path} eslint(no-restricted-imports)`));
     expect(missed).toEqual([]);
   });
 
-  test.each(PLANTED)("a planted violation, %s, is caught", (_, path, _text, rule) => {
+  test.each(PLANTED)("oxlint reports a planted violation: %s", (_, path, _text, rule) => {
     expect(found).toContain(`${path} ${rule}`);
   });
 });
 
-/** Import rules that are finer than a pattern of oxlint's: between modules of one folder, and what only some files may import. */
+/**
+ * Whether an import rule is too fine-grained for oxlint's patterns: it separates modules in one folder, or allows an
+ * import only in certain files.
+ */
 function isHeldByTidyOnly(module: string, other: string): boolean {
   return (
     other === "system" ||
@@ -198,7 +205,7 @@ function isHeldByTidyOnly(module: string, other: string): boolean {
 }
 
 describe("style", () => {
-  test("every file follows the house's style", () => {
+  test("every file follows the repository's style rules", () => {
     expect(sources().flatMap(styleFaults)).toEqual([]);
   });
 
@@ -216,15 +223,15 @@ describe("style", () => {
     ["chance in the agent's plan", "workers/agent/plan/planted.ts", `${HEADER}const a = Math.random();\n`],
     ["a skipped test", "test/api/planted.test.ts", `${HEADER}test.skip("a b c", () => 1);\n`],
     ["a path of a workplace", "docs/planted.md", "see /workspace/davit/readme\n"],
-  ])("%s is caught", (_, path, text) => {
+  ])("the style check reports %s", (_, path, text) => {
     expect(styleFaults({ path, text })).not.toEqual([]);
   });
 });
 
-describe("tests", () => {
+describe("test titles and the fault table", () => {
   const titles = sources((path) => path.endsWith(".test.ts")).flatMap(titlesIn);
 
-  test("every title is a sentence about behaviour", () => {
+  test("every test title is a sentence about behaviour", () => {
     const faults = titles.flatMap(({ path, title }) => {
       const fault = titleFault(title);
       return fault === undefined ? [] : [`${path}: "${title}": ${fault}`];
@@ -238,7 +245,7 @@ describe("tests", () => {
     expect(faultTableFaults(rows, titles)).toEqual([]);
   });
 
-  test("a row without its test, and one whose test is skipped, are caught", () => {
+  test("a row of the fault table whose test is missing or skipped is reported", () => {
     const rows = [
       { fault: "fire", titles: ["no such test"] },
       { fault: "water", titles: ["a skipped one"] },
@@ -249,15 +256,16 @@ describe("tests", () => {
 });
 
 describe("the repository", () => {
-  test("the lockfile holds no download address", () => {
+  test("the lockfile contains no download URLs", () => {
     expect(readFileSync(join(ROOT, "package-lock.json"), "utf8")).not.toMatch(/"resolved"|https?:\/\/[^"]*\.tgz/);
   });
 
-  test("every dependency is pinned, and docs/dependencies.md says why it is there", () => {
+  test("every dependency is pinned to an exact version and explained in docs/dependencies.md", () => {
     const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
       readonly devDependencies: Readonly<Record<string, string>>;
     };
-    // they would come with the npm package, which needs none, and break its global installation from a git address
+    // Runtime dependencies would be installed with the npm package, which needs none, and would break its global
+    // installation from a git URL.
     expect(manifest).not.toHaveProperty("dependencies");
     const reasons = readFileSync(join(ROOT, "docs", "dependencies.md"), "utf8");
     for (const [name, version] of Object.entries(manifest.devDependencies)) {

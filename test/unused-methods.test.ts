@@ -1,4 +1,4 @@
-// The check for methods that only tests call, run on a small project.
+// Runs the check for methods that only tests call on a small sample project.
 
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -25,7 +25,7 @@ const FILES = {
   "test/shell.ts": `import { Shell } from "../src/shell.ts"; new Shell().upload();`,
 };
 
-test("the check for unused methods names a method that only a test calls, and no other", { timeout: 60_000 }, () => {
+test("the unused-methods script reports a method that only a test calls, and no other", { timeout: 60_000 }, () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-unused-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   for (const [path, text] of Object.entries(FILES)) {

@@ -1,5 +1,5 @@
-// Requests to a service's routes from the logs of all nodes, in one stream. What was there before comes in the order of time; then each as it comes. A
-// node that cannot be reached is a note.
+// Streams the access log of a service's ingress routes, merged from all nodes. Without `follow` the lines are sorted by
+// time; with it they are sent as they arrive. An unreachable node is reported as a `note` event.
 
 import { reasonOf } from "../core/model/errors.ts";
 import type { Node, Service } from "../core/model/records.ts";
@@ -10,10 +10,13 @@ import { type EventSink, eventStream } from "./event-stream.ts";
 import type { LogQuery } from "./log-stream.ts";
 import type { Parts } from "./parts.ts";
 
-/** As of a task's log: disks are faster than the reader's line. */
+/**
+ * Buffer limit for slow clients, the same as for task logs: nodes read logs from disk faster than a client may receive
+ * them.
+ */
 const MAX_WAITING_BYTES = 16 * 1024 * 1024;
 
-/** The log of one service. */
+/** Returns the access log of one service as a stream of server-sent events. */
 export function accessLogStream(parts: Parts, actor: Actor, service: Service, query: LogQuery): Response {
   return eventStream(parts, actor, (sink) => read(parts, actor, sink, service, query), MAX_WAITING_BYTES);
 }

@@ -1,4 +1,4 @@
-// Tokens of users and logins to registries in the API: the handlers, and what is shown of them.
+// Handles the API endpoints for user tokens and registry logins, and builds their views (the JSON form in responses).
 
 import { issueUserToken } from "../auth/user-tokens.ts";
 import type { CommandContext } from "../core/commands/command.ts";

@@ -1,4 +1,5 @@
-// The HTTP API as one application: who asks, limits, then the endpoints. It listens nowhere by itself: see serve.ts.
+// Builds the HTTP API application: authentication and request limits run first, then the endpoint handlers. It opens no
+// sockets; serve.ts does that.
 
 import { OpenAPIHono } from "@hono/zod-openapi";
 import packageJson from "../../package.json" with { type: "json" };
@@ -36,14 +37,14 @@ import { volumeHandlers } from "./volumes.ts";
 import { watchHandlers } from "./watch.ts";
 
 const OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
-/** What anybody may read: nothing but that the coordinator answers. */
+/** Paths that need no token. They reveal no cluster data. */
 const OPEN_PATHS: readonly string[] = ["/v1/health", "/v1/openapi.json"];
 
 export type ApiApp = {
   readonly fetch: (request: Request, bindings: ApiEnv["Bindings"]) => Response | Promise<Response>;
 };
 
-/** The API over a backend. */
+/** Creates the API application for a backend. */
 export function createApi(backend: Backend, options: ApiOptions): ApiApp {
   const app = new OpenAPIHono<ApiEnv>({
     defaultHook: (result) => {
@@ -76,7 +77,7 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
   return { fetch: (request, bindings) => app.fetch(request, bindings) };
 }
 
-/** An endpoint without a handler does not compile. */
+/** Collects the handlers of all endpoints. The return type makes a missing handler a compile error. */
 function handlersOf(parts: Parts): Handlers<Contract> {
   return {
     ...systemHandlers(parts),
@@ -98,7 +99,10 @@ function handlersOf(parts: Parts): Handlers<Contract> {
   };
 }
 
-/** Runs before every endpoint: who asks, and whether there is room for one more. What the caller may do, and the body, come after (bind.ts). */
+/**
+ * Adds the middleware that runs before every endpoint: it authenticates the caller and limits concurrent requests.
+ * Authorization and reading the body follow in bind.ts.
+ */
 function guard(app: OpenAPIHono<ApiEnv>, parts: Parts): void {
   const { backend, options } = parts;
   const known = new KnownTokens();
@@ -136,7 +140,8 @@ async function actorOf(c: ApiContext, { backend, options }: Parts, known: KnownT
     find: (id) => state.userToken.get(id),
   });
   backend.tokenUsed(record.id);
-  // in the audit trail a token must not pass for the owner; no token's name has brackets
+  // The audit log must not confuse a token with the socket's owner. Token names cannot contain parentheses, so the
+  // suffix is unambiguous.
   const name = record.name === OWNER.name ? `${record.name} (token)` : record.name;
   return { id: record.id, name, scopes: scopesOfRole(record.role, record.stack) };
 }
@@ -156,7 +161,9 @@ function invalidInput(target: string, issues: readonly Issue[]): DavitError {
   );
 }
 
-/** The OpenAPI document, made once: the contracts do not change while the coordinator runs. */
+/**
+ * Serves the OpenAPI document. It is generated once, because the contract does not change while the coordinator runs.
+ */
 function serveDocument(app: OpenAPIHono<ApiEnv>, version: string): void {
   app.openAPIRegistry.registerComponent("securitySchemes", "bearer", {
     type: "http",

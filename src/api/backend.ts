@@ -1,5 +1,5 @@
-// What the HTTP API needs of the coordinator, and nothing more: the world to read, one door for commands, history, and the few calls
-// that reach nodes. src/coordinator/backend.ts implements it.
+// Defines the interface through which the HTTP API uses the coordinator: read the cluster state, commit commands, read
+// events and the audit log, and call nodes. src/coordinator/backend.ts implements it.
 
 import type { Duplex } from "node:stream";
 import type { ControllerStatus } from "../contract/controllers.ts";
@@ -53,90 +53,125 @@ export type TaskExecOptions = {
 export type NodeRemoval = { readonly force: boolean; readonly volumes: boolean };
 
 export interface Backend {
-  /** The committed records and what is measured now. Read it, keep no part of its maps over an await. */
+  /**
+   * Returns the committed records and the current measurements. Its maps can change, so do not keep them across an
+   * await.
+   */
   world(): World;
-  /** Revision of the last commit. */
+  /** Returns the revision of the last commit. */
   revision(): number;
-  /** Number of this coordinator's start in the chain of epochs. */
+  /** Returns the epoch: the sequence number of this start of the coordinator. */
   epoch(): number;
   /** Wall-clock milliseconds since 1970. */
   nowMs(): number;
-  /** Commits what a command asks for. Rejects with what it threw, or `out_of_sequence`, `unavailable`, `storage_failed`. */
+  /**
+   * Runs a command and commits its changes. Rejects with the command's error, or with `out_of_sequence`, `unavailable`
+   * or `storage_failed`.
+   */
   mutate<Result>(command: Command<Result>): Promise<Mutated<Result>>;
-  /** What a command would answer now; commits nothing. Throws what it throws. */
+  /** Runs a command on the current state without committing. Returns its result or throws its error. */
   dryRun<Result>(command: Command<Result>): Result;
-  /** Writes an audit entry of something refused; never rejects. */
+  /** Writes an audit entry for a refused request. Never fails. */
   refused(entry: AuditDraft): void;
-  /** Calls back after every commit, and after every change of presence; gives the way to stop it. */
+  /**
+   * Calls the listener after every commit and whenever a node's presence (ready, silent, lost) changes. Returns a
+   * function that unsubscribes.
+   */
   onChange(listener: () => void): () => void;
   /** Events with seq greater than `sinceSeq`, oldest first. */
   events(sinceSeq: number, limit: number): Promise<EventPage>;
-  /** Calls back with the events of each commit, in order; gives the way to stop it. */
+  /** Calls the listener with the events of each commit, in order. Returns a function that unsubscribes. */
   onEvents(listener: (events: readonly DavitEvent[]) => void): () => void;
   /** Audit entries with seq greater than `sinceSeq`, oldest first. */
   audit(sinceSeq: number, limit: number): Promise<readonly AuditEntry[]>;
-  /** A consistent copy of all that a coordinator needs to start, keys included. Rejects with `too_many` while another is made. */
+  /**
+   * Creates a consistent backup of all data that a coordinator needs to start, including keys. Rejects with `too_many`
+   * while another backup is in progress.
+   */
   backup(): Promise<PackedBackup>;
-  /** The key that opens the copies of the state on the nodes, and how old they are. */
+  /** Returns the recovery key, which decrypts the state backups on the nodes, and the age of those backups. */
   recovery(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
   /** The layers of stored images. */
   readonly blobs: BlobStore;
-  /** Joins a host, in the name of `actor`; resolves with its id once it is ready. Rejects with DavitError. Aborting stops at the next step. */
+  /**
+   * Joins a host on behalf of `actor` and resolves with the node's id once it is ready. Rejects with DavitError.
+   * Aborting stops the join at its next step.
+   */
   join(
     request: JoinRequest,
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
     actor: string,
   ): Promise<NodeId>;
-  /** The hosts that join now. */
+  /** Returns the hosts whose join is in progress. */
   joining(): readonly JoiningHost[];
-  /** Brings a node's agent to the coordinator's version and waits until the node is ready. Rejects with DavitError. */
+  /**
+   * Upgrades a node's agent to the coordinator's version and waits until the node is ready. Rejects with DavitError.
+   */
   upgradeNode(
     id: NodeId,
     request: NodeUpgradeRequest,
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Takes away what davit put on a node and removes its record (core/commands/nodes: removeNode). `force`: the record goes though the host cannot be reached. */
+  /**
+   * Uninstalls davit from a node and removes the node's record. With `force`, the record is removed even if the host is
+   * unreachable.
+   */
   removeNode(
     id: NodeId,
     options: NodeRemoval,
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Lines of a task's log from its node; resolves at the end, or when `signal` aborts. */
+  /** Streams a task's log lines from its node. Resolves at the end of the log, or when `signal` aborts. */
   taskLogs(
     id: TaskId,
     options: TaskLogOptions,
     onLine: (line: TaskLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** A duplex of exec frames: 1 byte type, 4 bytes big-endian length, payload. */
+  /**
+   * Runs a command in a task's container. Returns a duplex stream of exec frames: 1 byte type, 4 bytes big-endian
+   * length, payload.
+   */
   openExec(id: TaskId, options: TaskExecOptions): Promise<Duplex>;
-  /** What the agent of a node holds and sees, as JSON. */
+  /** Returns the stored and observed state of a node's agent, as JSON. */
   nodeState(id: NodeId): Promise<unknown>;
-  /** Bytes that volumes take up on a node, by name; what was not counted within seconds is left out. */
+  /**
+   * Returns the size in bytes of volumes on a node, by name. Volumes that cannot be measured within a few seconds are
+   * omitted.
+   */
   volumeSizes(id: NodeId, names: readonly string[]): Promise<ReadonlyMap<string, number>>;
-  /** The data of a volume on a node, as a tar archive. */
+  /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
-  /** Unpacks an archive on a node, beside the volume. Leaves nothing when it fails. Returns the number of files that the volume has now. */
+  /**
+   * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. Returns the number of
+   * files that the volume currently has.
+   */
   receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<number>;
-  /** Deletes what was received and is not wanted. */
+  /** Deletes the data that `receiveVolume` staged. */
   discardVolume(id: NodeId, volume: Volume): Promise<void>;
-  /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
+  /** Rejects with `conflict` if the state of the nodes would make the last step of this volume move fail. */
   checkMove(transfer: VolumeTransfer): Promise<void>;
-  /** The backups of a volume, oldest first, as a node reads them from their repository. */
+  /** Lists the backups of a volume, oldest first. The given node reads them from the backup repository. */
   volumeSnapshots(
     volume: Volume,
     through: NodeId,
   ): Promise<readonly { readonly id: string; readonly atMs: number; readonly isIncomplete?: true }[]>;
-  /** What nodes, services and tasks use. */
+  /** Resource usage of nodes, services and tasks. */
   readonly usage: Usage;
-  /** What a node's ingress has counted of each service. Rejects when the node does not answer within seconds. */
+  /**
+   * Returns the traffic statistics of a node's ingress for each service. Rejects if the node does not answer within a
+   * few seconds.
+   */
   ingressFigures(id: NodeId): Promise<NodeIngressFigures>;
-  /** Requests to a service (full name) that a node's ingress has logged; resolves at the end, or when `signal` aborts. */
+  /**
+   * Streams the access log of a service (full name) from a node's ingress. Resolves at the end of the log, or when
+   * `signal` aborts.
+   */
   accessLog(
     id: NodeId,
     service: string,
@@ -144,42 +179,42 @@ export interface Backend {
     onLine: (line: TaskLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** What a node's agent measures towards another node; takes some seconds. */
+  /** Has a node's agent measure the connection to another node. Takes a few seconds. */
   measurePeer(id: NodeId, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
-  /** How a node stands with its session. */
+  /** Returns the status of the coordinator's session with a node. */
   nodeContact(id: NodeId): NodeContact;
-  /** Seals a secret text for the store. */
+  /** Encrypts a confidential string for storage. */
   seal(text: string): string;
-  /** Seals the value of a secret, and names it by a digest that only this cluster can make. */
+  /** Encrypts the value of a secret. Its id is a keyed digest that only this cluster can compute. */
   sealSecret(name: string, bytes: Uint8Array): SecretValue;
-  /** Checks a certificate of a user's own and seals it. Throws `invalid_input` with all that is wrong with it. */
+  /** Validates a user-supplied certificate and encrypts it. Throws `invalid_input` with all validation errors. */
   sealCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;
-  /** A number from 0 to 1 that is always the same for a name: what renewals are spread by. */
+  /** Returns a number from 0 to 1 that is stable for a name. It spreads certificate renewals over time. */
   unitOf(name: string): number;
-  /** Notes the use of a user's token. */
+  /** Records that a user token was used. */
   tokenUsed(id: TokenId): void;
-  /** When a token was last used (wall-clock milliseconds), if it is known. */
+  /** Returns when a token was last used (wall-clock milliseconds), if known. */
   tokenLastUsedMs(id: TokenId): number | undefined;
 }
 
 /** A host that is about to become a node. */
 export type JoiningHost = {
   readonly address: SshAddress;
-  /** If the user chose one. */
+  /** The node name, if the user chose one. */
   readonly name: string | undefined;
   readonly startedAtMs: number;
-  /** What is being done, by step: several steps run at once. */
+  /** The current progress message of each step. Several steps can run at once. */
   readonly steps: ReadonlyMap<string, string>;
 };
 
-/** How a node stands with the coordinator's sessions. */
+/** The status of the coordinator's session with a node. */
 export type NodeContact = {
-  /** Why it is not in contact, or what cannot be sent to it; empty when all is well. */
+  /** Why the node is disconnected, or which data cannot be sent to it. Empty if there is no problem. */
   readonly message: string;
-  /** Its agent and the coordinator are of versions that do not work together. */
+  /** True if the versions of the agent and the coordinator are incompatible. */
   readonly needsUpgrade: boolean;
-  /** It refuses this coordinator: why, and the command that repairs it. */
+  /** Set if the node refuses this coordinator: the reason, and the command that fixes it. */
   readonly refusal?: string | undefined;
-  /** For how long, in milliseconds, it has had routes that it did not apply. */
+  /** How long the node has had routes (its network configuration) that it has not applied, in milliseconds. */
   readonly routesBehindMs: number;
 };

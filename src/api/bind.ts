@@ -1,5 +1,5 @@
-// Binds handlers to the endpoints of the contract: checks access before anything is read, hands over checked input, and turns answers into JSON,
-// from the cache where the endpoint allows it.
+// Binds handlers to the endpoints of the contract. Checks authorization before the input is read, passes validated
+// input to the handler, and serializes its result as JSON. Responses of cacheable endpoints come from the view cache.
 
 import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
@@ -17,18 +17,21 @@ import type { Parts } from "./parts.ts";
 import type { ReceivedBody } from "./request-body.ts";
 import type { ViewCache } from "./view-cache.ts";
 
-/** One request to one endpoint, checked. */
+/** A validated request to one endpoint. */
 type Call<Params, Query, Body> = {
   readonly params: Params;
   readonly query: Query;
   readonly body: Body;
   readonly actor: Actor;
   readonly c: ApiContext;
-  /** The index that the caller saw, from If-Match. */
+  /** From the If-Match header: the index (ETag) of the record that the caller last saw. */
   readonly ifMatch: IfMatch | undefined;
 };
 type Handler<Params, Query, Body, Result> = (call: Call<Params, Query, Body>) => Result | Promise<Result>;
-/** A handler for each endpoint of a module of the contract. What is no JSON makes its own response: a stream, a websocket. */
+/**
+ * One handler for each endpoint of a contract module. Handlers of non-JSON endpoints, such as streams and WebSockets,
+ * return a Response themselves.
+ */
 export type Handlers<Noun> = {
   readonly [
     Name in keyof Noun as Noun[Name] extends AnyEndpoint ? Noun[Name]["route"] : never
@@ -45,12 +48,12 @@ type AnyHandler = Handler<unknown, unknown, unknown, unknown>;
 
 type Api = { readonly app: OpenAPIHono<ApiEnv>; readonly cache: ViewCache; readonly parts: Parts };
 
-/** Has the application answer an endpoint. */
+/** Registers an endpoint and its handler with the application. */
 export function bind(api: Api, name: string, endpoint: AnyEndpoint, handle: AnyHandler): void {
   const { access } = endpoint;
   const route = openapiRoute(name, endpoint);
   api.app.use(route.getRoutingPath(), async (c, next) => {
-    // a HEAD is answered by the GET of the same path
+    // A HEAD request is handled by the GET endpoint of the same path.
     const method = c.req.method === "HEAD" ? "GET" : c.req.method;
     if (method !== endpoint.method) return await next();
     checkAccess(api, c, access, name);
@@ -78,7 +81,7 @@ async function answerJson(
   call: Call<unknown, unknown, unknown>,
   handle: AnyHandler,
 ): Promise<Response> {
-  // viewers do not see all that others do
+  // The cache key includes the scopes, because viewers see less than other roles.
   const key = endpoint.isCached ? `${call.actor.scopes.join(" ")} ${pathOf(call.c.req.url)}` : undefined;
   const hit = key === undefined ? undefined : cache.get(key);
   if (hit !== undefined) return json(hit.text, hit.etag, endpoint.status);
@@ -91,7 +94,10 @@ async function answerJson(
   return json(text, etag, endpoint.status);
 }
 
-/** Reads the body of a request that may be made, then has it answered: once, if it is repeated with its Idempotency-Key. */
+/**
+ * Reads the body of an authorized request, then runs the handler. A request that is repeated with the same
+ * Idempotency-Key runs only once.
+ */
 async function withBody({ bodies, answers, streams }: Parts, c: ApiContext, next: Next): Promise<Response | void> {
   const actor = c.get("actor");
   let body: ReceivedBody;
@@ -103,7 +109,7 @@ async function withBody({ bodies, answers, streams }: Parts, c: ApiContext, next
     throw error;
   }
   try {
-    // a body may take long, and its token may have ended since
+    // Reading the body can take long, and the token may have expired or been revoked meanwhile.
     const refusal = streams.refusalOf(actor);
     if (refusal !== undefined) throw refusal;
     const { url, method, headers } = c.req.raw;
@@ -114,14 +120,17 @@ async function withBody({ bodies, answers, streams }: Parts, c: ApiContext, next
   }
 }
 
-/** Nobody waits for the rest: the connection ends. */
+/** Returns an error response that closes the connection, because the rest of the body will not be read. */
 function unreadBody(error: DavitError, status: number): Response {
   const response = problemResponse(error, status);
   response.headers.set("connection", "close");
   return response;
 }
 
-/** Before the input is looked at: somebody without the right learns nothing from its faults. */
+/**
+ * Throws `forbidden` if the caller lacks the required access. Runs before input validation, so that validation errors
+ * reveal nothing to an unauthorized caller.
+ */
 function checkAccess(api: Api, c: ApiContext, access: Access, id: string): void {
   if (access === "none") return;
   const actor = c.get("actor");
@@ -132,7 +141,10 @@ function checkAccess(api: Api, c: ApiContext, access: Access, id: string): void 
   if (!allowed) throw forbidden(api.parts, actor, id, new URL(c.req.url).pathname);
 }
 
-/** Throws `forbidden` unless the caller may change this stack; `stack` undefined: something that belongs to no stack. */
+/**
+ * Throws `forbidden` unless the caller may change this stack. `stack` is undefined for an object that belongs to no
+ * stack.
+ */
 export function requireStack(parts: Parts, actor: Actor, action: string, stack: string | undefined): void {
   if (isAllowed(actor.scopes, "api:deploy", stack)) return;
   throw forbidden(parts, actor, action, stack ?? "no stack");
@@ -150,7 +162,7 @@ function forbidden(parts: Parts, actor: Actor, action: string, subject: string):
   );
 }
 
-/** Runs a command through the coordinator's commit queue, with an entry in the audit trail. */
+/** Runs a command through the coordinator's commit queue and adds an entry to the audit log. */
 export function mutate<Result>(
   parts: Parts,
   actor: Actor,
@@ -161,7 +173,7 @@ export function mutate<Result>(
   return parts.backend.mutate(withAudit(actor.name, action, command, subject));
 }
 
-/** Notes in the audit trail what changed no record by itself. */
+/** Writes an audit entry for an action that does not run through `mutate`. */
 export async function note(
   parts: Parts,
   actor: Actor,
@@ -183,7 +195,10 @@ function pathOf(url: string): string {
   return url.slice(url.indexOf("/", url.indexOf("//") + 2));
 }
 
-/** `"5"`, `W/"5"` or `5`; `*`: any that exists. Throws `invalid_input`, also for a change that could not keep to it. */
+/**
+ * Parses If-Match: `"5"`, `W/"5"`, `5`, or `*` for any existing record. Throws `invalid_input` for other values, and if
+ * the endpoint does not support the header.
+ */
 function ifMatchOf({ req }: ApiContext, name: string, { ifMatch, method }: AnyEndpoint): IfMatch | undefined {
   const header = req.header("if-match");
   if (header === undefined || method === "GET") return undefined;

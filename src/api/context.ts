@@ -1,25 +1,25 @@
-// How a request came in, and who sent it. Types only.
+// Defines the types of the request context: the caller, and the transport on which the request arrived.
 
 import type { Context } from "hono";
 import type { TokenId } from "../core/model/ids.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
-/** Who asks: the owner of the socket, or a token. */
+/** The caller of a request: the owner of the Unix socket, or a token. */
 export type Actor = {
-  /** What belongs to a caller is kept by this, never by the name: a token's name may be given again, and may be "socket". */
+  /** The key for per-caller data. Never use the name for that: a token's name can be reused, and it can be "socket". */
   readonly id: TokenId | "socket" | "anybody";
-  /** "socket", or the token's name: as it stands in the audit trail. */
+  /** The name in the audit log: "socket", or the token's name. */
   readonly name: string;
   readonly scopes: readonly string[];
 };
 
-/** How the request came in. */
+/** The transport on which the request arrived. */
 export type Transport = "socket" | "tcp";
 
 export type ApiEnv = {
   readonly Bindings: {
     readonly transport: Transport;
-    /** Turns the request into a websocket; false if it is none. */
+    /** Upgrades the request to a WebSocket. Returns false if it is not a WebSocket request. */
     readonly upgrade: (request: Request, handlers: SocketHandlers) => boolean;
   };
   readonly Variables: { actor: Actor };

@@ -1,4 +1,4 @@
-// The OpenAPI document, made of the contract that requests are checked by.
+// Generates the OpenAPI document from the same contract that validates requests.
 
 import { createRoute, type OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Access, AnyEndpoint, Sending } from "../contract/endpoint.ts";
@@ -8,8 +8,8 @@ import type { ApiEnv } from "./context.ts";
 type Info = Parameters<OpenAPIHono<ApiEnv>["getOpenAPI31Document"]>[0];
 
 /**
- * The generator lists a field as required when its schema refuses `undefined`. A field that may be absent, but never `undefined`, does
- * (`exactOptional`), so such schemas accept it for as long as the document is made.
+ * Generates the document. The generator marks a field as required if its schema rejects `undefined`, and
+ * `exactOptional` schemas do reject it. So they are patched to accept `undefined` while the document is generated.
  */
 export function makeDocument(app: OpenAPIHono<ApiEnv>, info: Info): ReturnType<typeof app.getOpenAPI31Document> {
   const { prototype } = z.ZodExactOptional;
@@ -43,7 +43,9 @@ const TYPES: Readonly<Record<Sending, string>> = {
   socket: "application/json",
 };
 
-/** An endpoint as the application routes it and the document shows it. */
+/**
+ * Converts an endpoint of the contract to the route definition that is used for routing and for the OpenAPI document.
+ */
 export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<typeof createRoute> {
   const { method, path, summary, access, params, query, body, takes, answer, status, sends, ifMatch } = endpoint;
   const headers = {

@@ -1,5 +1,5 @@
-// Errors as RFC 9457 problems: one status for each code, a message and a hint. Any other error is a bug in davit: its
-// stack goes to the log, not to the caller.
+// Converts errors to RFC 9457 problem responses with an HTTP status, a message and a hint. An unexpected error is a bug
+// in davit: its stack trace is logged and not sent to the caller.
 
 import { HTTPException } from "hono/http-exception";
 import type { Problem } from "../contract/problem.ts";
@@ -37,7 +37,7 @@ function statusOf(error: DavitError): number {
   return error instanceof DiskFullError ? 507 : STATUS[error.code];
 }
 
-/** The problem of an error; `status` replaces the code's own. */
+/** Converts an error to a problem object. `status` overrides the default status of the error's code. */
 export function problemOf(error: DavitError, status: number = statusOf(error)): Problem {
   return {
     type: `urn:davit:problem:${error.code}`,
@@ -51,7 +51,7 @@ export function problemOf(error: DavitError, status: number = statusOf(error)): 
   };
 }
 
-/** An answer that says what went wrong. */
+/** Returns the HTTP response for an error. */
 export function problemResponse(error: DavitError, status?: number): Response {
   const problem = problemOf(error, status);
   const headers: Record<string, string> = { "content-type": "application/problem+json", "cache-control": "no-store" };
@@ -60,7 +60,7 @@ export function problemResponse(error: DavitError, status?: number): Response {
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
 }
 
-/** Anything thrown as a DavitError; unexpected ones are logged and become `internal`. */
+/** Converts any thrown value to a DavitError. Unexpected errors are logged and get the code `internal`. */
 export function asDavitError(thrown: unknown, log: Log): DavitError {
   if (thrown instanceof DavitError) return thrown;
   if (thrown instanceof HTTPException && thrown.status < 500) {

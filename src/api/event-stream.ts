@@ -1,25 +1,28 @@
-// Server-sent events: one writer, keep-alive comments while nothing happens, and an end for readers that do not keep up. What waits for a
-// reader is counted in bytes; beyond the limit the connection is cut, and the reader can resume where it was.
+// Writes server-sent events, with keep-alive comments for idle streams. If too many bytes are buffered for a slow
+// client, the connection is closed, and the client can resume from its last event.
 
 import type { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import type { Parts } from "./parts.ts";
 
-/** Behind by more than this a reader is cut: some thousand events. */
+/** Buffer limit of one stream: a few thousand events. A client that falls further behind is disconnected. */
 const MAX_WAITING_BYTES = 1024 * 1024;
-/** Until so much waits, what the caller's other streams hold does not matter. */
+/** A stream may always buffer this much, even if the caller's streams together exceed their limit. */
 const FREE_WAITING_BYTES = 64 * 1024;
 const KEEP_ALIVE_MS = 15_000;
 
 export type EventSink = {
-  /** `id` lets a reader resume after it. */
+  /** Sends one event. With an `id`, a client can resume after this event. */
   readonly send: (event: string, data: unknown, id?: number) => void;
-  /** Aborts when the reader is gone or was cut. */
+  /** Aborts when the client disconnects or is disconnected. */
   readonly signal: AbortSignal;
 };
 
-/** An event stream that `run` writes; it ends when `run` resolves, or the caller's token ends. What `run` throws, or why the token ended, is sent as event `problem`. */
+/**
+ * Returns an event stream that `run` writes to. The stream ends when `run` resolves, or when the caller's token becomes
+ * invalid. An error from `run`, or the reason why the token is invalid, is sent as a `problem` event.
+ */
 export function eventStream(
   parts: Parts,
   actor: Actor,

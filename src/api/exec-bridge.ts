@@ -1,5 +1,5 @@
-// Between a websocket of a user and the exec stream of an agent: frames pass unchanged, one per message. Either side that is slow stops
-// the other, and the end of one is the end of both.
+// Connects a user's WebSocket to the exec stream of an agent. Frames pass through unchanged, one per message. Buffering
+// is limited in both directions, and closing one side closes the other.
 
 import type { Duplex } from "node:stream";
 import type { ServerWebSocket } from "bun";
@@ -10,13 +10,16 @@ import type { Actor, ApiContext } from "./context.ts";
 import type { Parts } from "./parts.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
-/** Input that the agent has not taken yet; a paste is smaller, a pipe that is not read is cut. */
+/**
+ * Limit for input that the agent has not read yet. Pasted text stays below it; piping into a command that does not read
+ * ends the session.
+ */
 const MAX_INPUT_BYTES = 16 * 1024 * 1024;
-/** Until so much waits, what the caller's other streams hold does not matter. */
+/** A session may always buffer this much input, even if the caller's streams together exceed their limit. */
 const FREE_INPUT_BYTES = 64 * 1024;
-/** Output waiting for the user beyond this stops the agent's stream until it was taken. */
+/** If more output than this is buffered for the user, the agent's stream is paused until the buffer drains. */
 const MAX_OUTPUT_BYTES = 1024 * 1024;
-/** Websocket close codes: normal, and "the server met something unexpected". */
+/** WebSocket close codes: normal closure and internal server error. */
 const CLOSE_NORMAL = 1000;
 const CLOSE_FAILED = 1011;
 
@@ -24,11 +27,14 @@ export type ExecCall = {
   readonly parts: Parts;
   readonly actor: Actor;
   readonly c: ApiContext;
-  /** Where the task is. */
+  /** The node that runs the task. */
   readonly node: Node | undefined;
 };
 
-/** Opens the exec stream first, so that its refusal is a plain HTTP error, then turns the request into a websocket. */
+/**
+ * Opens the exec stream, then upgrades the request to a WebSocket. In this order, a failure to open the stream is a
+ * plain HTTP error.
+ */
 export async function bridgeExec({ parts, actor, c, node }: ExecCall, open: () => Promise<Duplex>): Promise<Response> {
   let stream: Duplex | undefined;
   const ended = Promise.withResolvers<DavitError>();
@@ -46,16 +52,16 @@ export async function bridgeExec({ parts, actor, c, node }: ExecCall, open: () =
     stream?.destroy();
     throw error;
   }
-  // the connection is no longer HTTP: what is returned here is dropped by the server
+  // The connection is no longer HTTP, so the server ignores this response.
   return new Response(null);
 }
 
 type Bridge = {
   readonly stream: Duplex;
   readonly release: () => void;
-  /** Resolves if the caller's token ends meanwhile. */
+  /** Resolves if the caller's token becomes invalid during the session. */
   readonly ended: Promise<DavitError>;
-  /** The caller's streams together hold too much. */
+  /** Whether the caller's streams together exceed their buffer limit. */
   readonly isTooMuch: () => boolean;
 };
 

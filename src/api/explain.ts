@@ -1,4 +1,5 @@
-// Why a service's tasks are where they are, as the API shows it. Pure.
+// Builds the response of `davit service explain`: which nodes can run a task of a service, and why the others cannot.
+// Pure.
 
 import type { ServiceExplainView } from "../contract/services.ts";
 import { taskName } from "../core/facts/tasks.ts";
@@ -7,7 +8,7 @@ import type { World } from "../core/model/world.ts";
 import { explainService } from "../core/plan/explain.ts";
 import { maybe } from "./time.ts";
 
-/** Asks every node for one more task of the service, or for the one that waits. */
+/** Evaluates every node for the service's waiting task, or for one additional task if none is waiting. */
 export function explainView(world: World, nowMs: number, service: Service): ServiceExplainView {
   const { about, waiting, nodes } = explainService(world, nowMs, service);
   const task = about === undefined ? undefined : taskName(about, world.state);

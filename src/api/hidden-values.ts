@@ -1,8 +1,9 @@
-// What viewers do not see of a specification: the values of environment variables, which often are passwords. The names stay. Pure.
+// Redacts a service specification for viewers. The values of environment variables are hidden, because they are often
+// passwords; their names stay visible. Pure.
 
 import type { Hook, ServiceSpec } from "../core/model/service-spec.ts";
 
-/** Stands for a value. */
+/** The placeholder for a redacted value. */
 export const HIDDEN = "********";
 
 export function withoutValues(spec: ServiceSpec): ServiceSpec {

@@ -1,16 +1,16 @@
-// Whether a request's Host header names this server. A page in a browser can point a name of its own at 127.0.0.1; its requests then
-// carry that name, and are refused here (DNS rebinding). Pure.
+// Protects against DNS rebinding by checking that the Host header names a loopback address. A web page can point its
+// own domain at 127.0.0.1, but its requests still carry that domain and are refused here. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
 const LOOPBACK: readonly string[] = ["localhost", "127.0.0.1", "[::1]"];
 
-/** Whether a listening address is this machine's own only. */
+/** Whether the host is a loopback name or address. */
 export function isLoopback(host: string): boolean {
   return host === "::1" || LOOPBACK.includes(host) || /^127\.[\d.]+$/.test(host);
 }
 
-/** Throws `forbidden` for a Host header that is not loopback; ports do not count. */
+/** Throws `forbidden` unless the Host header names a loopback address. The port is ignored. */
 export function checkHost(header: string | undefined): void {
   const host = (header ?? "").toLowerCase().replace(/:\d+$/, "");
   if (isLoopback(host)) return;

@@ -1,4 +1,5 @@
-// Stored images in the API: the handlers, and what is shown of an image. Layers go to the disk as they come, so that memory stays small.
+// Handles the API endpoints for images that are stored in the cluster, and builds their views. Uploaded layers are
+// streamed to disk to keep memory use low.
 
 import type { ImageView } from "../contract/images.ts";
 import type * as contract from "../contract/images.ts";
@@ -12,7 +13,7 @@ import { type Handlers, mutate, requireStack } from "./bind.ts";
 import type { Parts } from "./parts.ts";
 import { iso, maybe } from "./time.ts";
 
-/** An upload that is silent for so long gives way to the one that continues it. */
+/** An upload that sends no data for this long is aborted, so that a retry can resume it. */
 const SILENCE_MS = 30_000;
 
 export function imageHandlers(parts: Parts): Handlers<typeof contract> {

@@ -1,5 +1,5 @@
-// What the ingress has counted, by service, in all and by node. All nodes are asked at once when somebody wants to know. A node that does not
-// answer is named, and does not hold up the others.
+// Collects the ingress traffic statistics of each service, in total and per node. All nodes are queried in parallel, on
+// demand. A node that does not answer is listed as missing and does not block the others.
 
 import type { IngressStatsView } from "../contract/ingress.ts";
 import { reasonOf } from "../core/model/errors.ts";
@@ -9,10 +9,13 @@ import type { Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
 import type { Backend } from "./backend.ts";
 
-/** Of one node: its figures, or why there are none. */
+/** The result for one node: its traffic statistics, or a string that explains why they are missing. */
 export type CollectedFigures = { readonly node: Node; readonly figures: NodeIngressFigures | string };
 
-/** By the nodes' names. Never rejects; those that are known to be out of contact are not waited for. */
+/**
+ * Queries all connected nodes and returns the results sorted by node name. Never rejects. Disconnected nodes get a
+ * reason without being queried.
+ */
 export async function collectFigures(backend: Backend): Promise<readonly CollectedFigures[]> {
   const { state, presence } = backend.world();
   const nodes = [...state.node.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
@@ -29,7 +32,7 @@ export async function collectFigures(backend: Backend): Promise<readonly Collect
   );
 }
 
-/** `only`: this service alone. */
+/** Groups the statistics by service. With `onlyServiceId`, the view has only that service. */
 export function ingressStatsView(
   state: State,
   collected: readonly CollectedFigures[],

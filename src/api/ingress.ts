@@ -1,4 +1,4 @@
-// HTTP routes and certificates in the API: the handlers, and what is shown of them.
+// Handles the API endpoints for ingress routes, traffic statistics and certificates, and builds their views.
 
 import * as commands from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
@@ -69,11 +69,11 @@ function certificateChanges(parts: Parts, view: (record: Certificate) => Certifi
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** What nodes count and log. */
+/** Returns the handlers for traffic statistics, metrics and access logs. */
 function figures(parts: Parts) {
   const { backend } = parts;
   let running: ReturnType<typeof collectFigures> | undefined;
-  // who asks while nodes are being asked gets the same answer: nobody can keep the nodes busy with it
+  // Concurrent requests share one query of the nodes, so that callers cannot overload them.
   const collect = (): ReturnType<typeof collectFigures> =>
     (running ??= collectFigures(backend).finally(() => void (running = undefined)));
 
@@ -93,7 +93,7 @@ function figures(parts: Parts) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** By host, then path. */
+/** Returns all ingress routes, sorted by host, then path. */
 function ingressRouteViews(state: State): readonly IngressRouteView[] {
   const views = [...state.service.values()].flatMap((service) => {
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
@@ -117,14 +117,14 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
   return views.sort((a, b) => (`${a.host}${a.path}` < `${b.host}${b.path}` ? -1 : 1));
 }
 
-/** All certificates, by name. */
+/** Returns all certificates, sorted by name. */
 export function certificateViews({ backend }: Parts): readonly CertificateView[] {
   return [...backend.world().state.certificate.values()]
     .map((record) => certificateView(record, (name) => backend.unitOf(name)))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** `unitOf`: as the plan for renewals has it. */
+/** `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time. */
 function certificateView(record: Certificate, unitOf: (name: string) => number): CertificateView {
   const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble, nextTryAtMs, index } = record;
   const renewsAtMs =
@@ -146,7 +146,7 @@ function certificateView(record: Certificate, unitOf: (name: string) => number):
   };
 }
 
-/** `valid`: it is there, whatever a renewal says. */
+/** A certificate that exists is `valid`, even if its renewal is failing. */
 function certificateState(record: Certificate | undefined): CertificateView["state"] {
   if (record?.sealedPem !== undefined) return "valid";
   return record?.trouble === undefined ? "waiting" : "failing";

@@ -1,5 +1,6 @@
-// Jobs and their runs in the API: the handlers, what is shown of them, and how far a job is for a command that waits. A command that made a
-// run waits for its end. A job with a schedule, or after others, is done once it is known when it runs.
+// Handles the API endpoints for jobs and their runs, builds their views, and reports a job's progress to waiting CLI
+// commands. A command that starts a run waits until the run ends. For a job that runs on a schedule or after other
+// jobs, the command only waits until the trigger is known.
 
 import { resolveJob, runJob, suspendJob } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
@@ -45,7 +46,7 @@ export function jobHandlers(parts: Parts): Handlers<typeof contract> {
       const service = resolveJob(world.state, params.ref);
       const { run: wanted, ...lines } = query;
       const runs = runsOf(world, service);
-      // a run that was skipped has no tasks
+      // A skipped run has no tasks, and therefore no logs.
       const run = wanted ?? runs.findLast(({ state }) => state !== "skipped")?.number;
       if (wanted !== undefined && !runs.some(({ number }) => number === wanted))
         throw new DavitError("not_found", `there are no logs of run ${wanted} of ${service.name}`, {
@@ -61,14 +62,14 @@ function view({ backend }: Parts, id: string): JobView {
   return jobView(world, resolveJob(world.state, id));
 }
 
-/** The job's id, once it is known that the caller may change it. */
+/** Checks that the caller may change the job, and returns its id. */
 function allowed(parts: Parts, actor: Actor, action: string, ref: string): string {
   const service = resolveJob(parts.backend.world().state, ref);
   requireStack(parts, actor, action, service.stack);
   return service.id;
 }
 
-/** All jobs, by name. */
+/** Returns all jobs, sorted by name. */
 export function jobViews(world: World, stack?: string): readonly JobView[] {
   return [...world.state.service.values()]
     .filter((service) => isJobMode(service.mode) && (stack === undefined || service.stack === stack))
@@ -132,7 +133,10 @@ export type JobVerdict = Pick<ProgressView, "state" | "done" | "ok" | "message" 
 
 const NONE = { desired: 0, healthy: 0, updated: 0 } as const;
 
-/** The progress of the run that a user waits for, or that there is none to wait for. `tasks`: all of the job. */
+/**
+ * Returns the progress of the run that a user waits for, or a finished result if there is no such run. `tasks` are all
+ * tasks of the job.
+ */
 export function jobProgress(world: World, service: Service, tasks: readonly Task[]): JobVerdict {
   const held = heldBack(world, service, currentVersion(world.state, service), tasks);
   if (held !== undefined && isAwaited(world, service))
@@ -150,7 +154,10 @@ export function jobProgress(world: World, service: Service, tasks: readonly Task
   return { ...counts, state: "converged", done: true, ok, message };
 }
 
-/** The run under way that somebody asked for, before what the schedule has made or left out meanwhile. */
+/**
+ * Returns the newest active run that a user started, even if automatic runs were created or skipped since. Otherwise
+ * returns the newest run.
+ */
 function lastOf(runs: readonly JobRun[]): JobRun | undefined {
   return runs.findLast((run) => run.state === "running" && !isByItself(run)) ?? runs.at(-1);
 }
@@ -159,7 +166,7 @@ function isByItself({ cause }: JobRun): boolean {
   return cause === "scheduled" || cause === "after";
 }
 
-/** A run was asked for, or is to come of a deploy, and the control loop has not made it yet. */
+/** Whether a manual request or a deploy calls for a run that the control loop has not created yet. */
 function isAwaited(world: World, service: Service): boolean {
   const { state } = world;
   const version = currentVersion(state, service);

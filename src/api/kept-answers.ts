@@ -1,6 +1,7 @@
-// Idempotency-Key on POST and PUT: a request that is repeated with its key gets the answer of the first one, also while that is still on
-// its way. Answers belong to the caller who got them: to a token's id, since names can be given again. In memory and bounded: this covers
-// lost answers and impatient retries, not a restart of the coordinator.
+// Implements the Idempotency-Key header for POST and PUT: a request that is repeated with the same key gets the
+// response of the first one, even while that is in progress. Responses are cached per token id, because token names can
+// be reused. The cache is bounded and in memory, so it covers lost responses and early retries, but not a restart of
+// the coordinator.
 
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
@@ -9,7 +10,10 @@ import { problemResponse } from "./errors.ts";
 
 const KEPT_MS = 600_000;
 const MAX_KEY_LENGTH = 255;
-/** All answers that are kept, counted with what each costs beside its text. Most are under a KiB; that of a large deploy has some hundred. */
+/**
+ * Size limit of the whole cache, including a fixed overhead per entry. Most responses are under 1 KiB; that of a large
+ * deploy has a few hundred KiB.
+ */
 const MAX_KEPT_BYTES = 32 * 1_048_576;
 const ENTRY_BYTES = 1_024;
 
@@ -18,7 +22,7 @@ type Entry = {
   readonly bodyHash: string;
   readonly atMs: number;
   readonly answer: Promise<Kept | undefined>;
-  /** 0 while the answer is on its way: such an entry is never dropped. */
+  /** 0 while the request is in progress. Such an entry is never evicted. */
   bytes: number;
 };
 type OfCaller = { readonly entries: Map<string, Entry>; bytes: number };
@@ -34,7 +38,7 @@ export class KeptAnswers {
     this.#maxBytes = maxBytes;
   }
 
-  /** Answers with what is kept, or runs `next` and keeps its answer. The caller's right to ask was checked before. */
+  /** Returns the cached response, or runs `next` and caches its response. The request must already be authorized. */
   async answer(c: ApiContext, body: Uint8Array, next: () => Promise<void>): Promise<Response | undefined> {
     const key = c.req.header("idempotency-key");
     if (key === undefined || (c.req.method !== "POST" && c.req.method !== "PUT")) {
@@ -48,7 +52,8 @@ export class KeptAnswers {
     const bodyHash = createHash("sha256").update(body).digest("hex");
     this.#forgetOld();
     const caller = c.get("actor").id;
-    // a request that failed in passing is done again by one of those that waited for it, and the others wait for that one
+    // If the first request fails with a transient error, one of the waiting requests runs instead, and the others wait
+    // for that one.
     for (let known = this.#find(caller, id); known !== undefined; known = this.#find(caller, id)) {
       if (known.bodyHash !== bodyHash) return usedKey();
       const kept = await known.answer;
@@ -103,7 +108,10 @@ export class KeptAnswers {
       }
   }
 
-  /** The oldest answers of who has most go first: nobody can push out those of others. */
+  /**
+   * Evicts the oldest responses of the caller who uses the most bytes, so that one caller cannot push out the entries
+   * of others.
+   */
   #makeRoom(): void {
     while (this.#bytes > this.#maxBytes) {
       const [most] = [...this.#callers].sort(([, a], [, b]) => b.bytes - a.bytes);
@@ -122,7 +130,7 @@ function usedKey(): Response {
   );
 }
 
-/** Streams are not kept, nor failures that may pass. */
+/** Returns the response in its cached form, or undefined for streams and transient failures, which are not cached. */
 async function keepable(response: Response): Promise<Kept | undefined> {
   const isStream = response.headers.get("content-type")?.startsWith("text/event-stream") === true;
   if (isStream || response.status >= 500 || response.status === 429) return undefined;

@@ -1,37 +1,46 @@
-// What one caller may hold at once: requests, streams, bytes of request bodies. Places are counted by caller, so that nobody can take those of
-// others. The constants carry why they are what they are.
+// Limits concurrent requests, open streams and buffered request bodies. Usage is counted per caller, so that one caller
+// cannot use up the capacity of others.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 
-/** Requests answered at once, over TCP and over the owner's socket each: more would only wait for each other. Event streams are counted apart. */
+/**
+ * Maximum concurrent requests, counted separately for TCP and the Unix socket. More requests would only wait for each
+ * other. Event streams have their own limit.
+ */
 export const MAX_CONCURRENT = 256;
-/** Of these, how many may be of one token: half of them are left to the others. */
+/** Maximum concurrent requests of one token. Half of the total stays available for other tokens. */
 export const MAX_OF_TOKEN = 128;
-/** Open event streams and terminals of one caller: a script that forgets to close them must not take the coordinator's memory. */
+/**
+ * Maximum open event streams and exec sessions of one caller, so that a script that never closes them cannot exhaust
+ * the coordinator's memory.
+ */
 export const MAX_STREAMS = 64;
 /**
- * An agent has 64 streams of logs and commands at once. Of each node's, one token may use 40 and all tokens together 56: followed logs that somebody
- * forgot must not keep others, or the owner, from theirs.
+ * An agent allows 64 concurrent log and exec streams. On each node, one token may use 40 of them and all tokens
+ * together 56. So forgotten `logs --follow` commands cannot lock out other tokens or the socket's owner.
  */
 const MAX_NODE_STREAMS_OF_TOKEN = 40;
 const MAX_NODE_STREAMS_OF_TOKENS = 56;
-/** Request bodies of one caller that are in memory at once: four of the largest. */
+/** Maximum bytes of one caller's request bodies in memory at once: four bodies of the maximum size. */
 export const MAX_BODIES_BYTES = 64 * 1_048_576;
 
-/** Counts what each caller holds. */
+/** Counts each caller's usage of a resource and enforces a maximum. */
 export class Limit {
   readonly #held = new Map<string, number>();
   readonly #max: number;
   readonly #refuse: (name: string, max: number) => DavitError;
 
-  /** `refuse` makes the error for a caller who holds `max` already. */
+  /** `createError` builds the error for a caller who would exceed `max`. */
   constructor(max: number, refuse: (name: string, max: number) => DavitError) {
     this.#max = max;
     this.#refuse = refuse;
   }
 
-  /** Takes `amount` places for a caller; gives the way to return them, which works once. Throws `too_many`. */
+  /**
+   * Acquires `amount` units for a caller and returns an idempotent release function. Throws `too_many` if this would
+   * exceed the limit.
+   */
   take({ id, name }: { readonly id: string; readonly name: string }, amount = 1): () => void {
     const held = (this.#held.get(id) ?? 0) + amount;
     if (held > this.#max) throw this.#refuse(name, this.#max);
@@ -47,17 +56,17 @@ export class Limit {
   }
 }
 
-/** Limits the requests that are being answered: of one token, and of all who use the same way in. */
+/** Limits concurrent requests per token and per transport. */
 export class RequestLimits {
   readonly #ofAll = new Limit(MAX_CONCURRENT, (way, max) => tooMany(`${max} requests over ${way} are`));
   readonly #ofToken = new Limit(MAX_OF_TOKEN, (name, max) => tooMany(`${max} requests of '${name}' are`));
 
-  /** A place among all requests over TCP, or among those over the socket. */
+  /** Counts a request against the limit of its transport. Returns the release function. */
   enter(transport: "tcp" | "socket"): () => void {
     return this.#ofAll.take({ id: transport, name: transport === "tcp" ? "TCP" : "the socket" });
   }
 
-  /** A place among the requests of one token. */
+  /** Counts a request against the limit of its token. Returns the release function. */
   enterAs(actor: Actor): () => void {
     return this.#ofToken.take(actor);
   }
@@ -69,12 +78,15 @@ function tooMany(what: string): DavitError {
   });
 }
 
-/** Limits the logs and commands that tokens have open on each node. */
+/** Limits the log and exec streams that tokens have open on each node. */
 export class NodeStreamLimits {
   readonly #ofToken = new Limit(MAX_NODE_STREAMS_OF_TOKEN, inUse);
   readonly #ofTokens = new Limit(MAX_NODE_STREAMS_OF_TOKENS, inUse);
 
-  /** Takes a place on a node; gives the way to return it. The owner's socket is not limited. Throws `too_many`. */
+  /**
+   * Counts a stream against the limits of a node and returns the release function. The socket's owner is not limited.
+   * Throws `too_many`.
+   */
   take({ id, name }: Actor, node: { readonly id: string; readonly name: string }): () => void {
     if (id === "socket") return () => undefined;
     const places = [this.#ofToken.take({ id: `${node.id} ${id}`, name: `'${name}' on ${node.name}` })];

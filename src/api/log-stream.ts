@@ -1,5 +1,5 @@
-// Logs of several tasks in one stream: every task's lines as they come from its node, tasks that appear later included. A node that cannot
-// be reached is a note among the lines, never the end of the others.
+// Merges the logs of several tasks into one event stream, including tasks that start later. An unreachable node is
+// reported as a `note` event and does not end the stream.
 
 import { isPresent, taskName } from "../core/facts/tasks.ts";
 import { reasonOf } from "../core/model/errors.ts";
@@ -10,14 +10,17 @@ import type { Actor } from "./context.ts";
 import { aborted, type EventSink, eventStream } from "./event-stream.ts";
 import type { Parts } from "./parts.ts";
 
-/** Logs come in bursts of megabytes from disks that are faster than the reader's line. */
+/** Buffer limit for slow clients. Nodes read megabytes of logs from disk faster than a client may receive them. */
 const MAX_WAITING_BYTES = 16 * 1024 * 1024;
-/** Logs that are read at once: each is a channel of an SSH connection. */
+/** Maximum number of logs that are read at once. Each uses one channel of an SSH connection. */
 const MAX_PARALLEL = 200;
 
 export type LogQuery = { readonly follow?: boolean; readonly tail?: number; readonly since?: string };
 
-/** The logs of all tasks that are meant: those of now, or the last ended ones where nothing is present. */
+/**
+ * Streams the logs of the selected tasks: the current tasks of each slot, or its newest ended task if it has no current
+ * one.
+ */
 export function logStream(parts: Parts, actor: Actor, query: LogQuery, isMeant: (task: Task) => boolean): Response {
   return eventStream(
     parts,
@@ -33,9 +36,9 @@ class LogReader {
   readonly #sink: EventSink;
   readonly #query: LogQuery;
   readonly #isMeant: (task: Task) => boolean;
-  /** The attempt up to which each task's log was read or is being read. */
+  /** For each task, the newest attempt whose log was read or is being read. */
   readonly #attempts = new Map<string, number>();
-  /** When the last line of each task was written: where to go on after a new attempt. */
+  /** The timestamp of each task's last line. After a new attempt, reading resumes from there. */
   readonly #lastAt = new Map<string, string>();
   readonly #reading = new Set<string>();
 
@@ -63,7 +66,7 @@ class LogReader {
     stop();
   }
 
-  /** Tasks and attempts that have come since. */
+  /** Starts reading the logs of tasks and attempts that have started since the last call. */
   #readNew(): void {
     const { state } = this.#parts.backend.world();
     for (const task of state.task.values()) {

@@ -1,5 +1,5 @@
-// Figures in the text format of Prometheus: one family after the other, a line for each service and node. A counter that is lower than before began
-// anew with the service's routes, as the format has it. Pure.
+// Renders metrics in the Prometheus text format, one metric family after another. Ingress counters restart from zero
+// when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
 import { engineCondition } from "../core/facts/nodes.ts";
 import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
@@ -40,7 +40,7 @@ const FAMILIES: readonly Family[] = [
   ),
 ];
 
-/** Each exists for nodes and for tasks. */
+/** Usage metrics. Each is exported for nodes and for tasks. */
 const USAGE_FAMILIES = [
   ["cpuSeconds", "cpu_seconds_total", "counter", "CPU time used"],
   ["memoryBytes", "memory_bytes", "gauge", "Memory in use, without cached files that the kernel can drop"],
@@ -48,7 +48,7 @@ const USAGE_FAMILIES = [
   ["sentBytes", "network_sent_bytes_total", "counter", "Bytes sent"],
 ] as const;
 
-/** The whole text. */
+/** Renders all metrics. */
 export function renderMetrics(
   world: World,
   collected: readonly CollectedFigures[],
@@ -137,7 +137,7 @@ function usageLines({ state }: World, readings: readonly NodeReading[]): readonl
   ];
 }
 
-/** A sample for each volume that has, or is to have, backups. */
+/** Renders the backup metrics of each volume that has backups or is configured for them. */
 function backupLines({ state }: World): readonly string[] {
   const backups = [...state.volume.values()].flatMap((volume) => {
     const view = volumeBackupView(state, volume);

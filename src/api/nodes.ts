@@ -1,4 +1,5 @@
-// Nodes in the API: the handlers, and what is shown of a node. A view puts together what was decided, observed and measured.
+// Handles the API endpoints for nodes and builds their views. A node's view combines its record, its reported status
+// and its current measurements.
 
 import { createHash } from "node:crypto";
 import { checkIndex } from "../core/commands/draft.ts";
@@ -50,12 +51,12 @@ function views({ backend }: Parts, nodes: readonly Node[]): NodeView[] {
   return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
 }
 
-/** All nodes, by name. */
+/** Returns all nodes, sorted by name. */
 export function nodeViews(parts: Parts): readonly NodeView[] {
   return views(parts, [...parts.backend.world().state.node.values()]).sort(byName);
 }
 
-/** What the state alone answers or takes. */
+/** Returns the handlers that read, check or update existing nodes and answer with JSON. */
 function records(parts: Parts) {
   const { backend } = parts;
 
@@ -93,7 +94,7 @@ function records(parts: Parts) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** Hosts that were nodes. */
+/** Returns the handlers for nodes that were removed from the cluster. */
 function removedNodes(parts: Parts) {
   const { backend } = parts;
 
@@ -110,7 +111,7 @@ function removedNodes(parts: Parts) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** What is done on hosts: long, and told step by step. */
+/** Returns the handlers for long operations on hosts (join, upgrade, removal), which stream their progress. */
 function hosts(parts: Parts) {
   const { backend } = parts;
 
@@ -151,7 +152,7 @@ function hosts(parts: Parts) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** A long action on a host: its steps as `progress`, its end as `result`. */
+/** Runs a long operation on a host. Streams its steps as `progress` events and its outcome as a `result` event. */
 function stepsOf(
   parts: Parts,
   actor: Actor,
@@ -168,7 +169,7 @@ function stepsOf(
 
 const NOTHING: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
 
-/** What a node measured towards another, and what it means. */
+/** Builds the view of a connection check between two nodes: the measurements and their evaluation. */
 function peerCheckView(from: Node, to: Node, measured: PeerMeasurement): PeerCheckView {
   const { small, full, bitsPerSecond } = measured;
   return {
@@ -184,14 +185,14 @@ function peerCheckView(from: Node, to: Node, measured: PeerMeasurement): PeerChe
   };
 }
 
-/** Tasks that shall run on these nodes: one walk for all of them. */
+/** Groups the tasks that should run on these nodes by node, in one pass over all tasks. */
 function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string | undefined, readonly Task[]> {
   const groups = new Map<string | undefined, Task[]>(nodes.map(({ id }) => [id, []]));
   for (const task of world.state.task.values()) if (task.desired === "running") groups.get(task.nodeId)?.push(task);
   return groups;
 }
 
-/** One node. `tasks`: those that shall run there. */
+/** Builds the view of one node. `tasks` are the tasks that should run on it. */
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
   const mesh = meshRoutesOf(world.state, node);
@@ -243,14 +244,14 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
   };
 }
 
-/** What a user says of a node goes over what its agent found. */
+/** Adds the generic resources that a user configured. They take precedence over those that the agent detected. */
 function withGeneric(found: ResourceAmounts, said: Node["generic"]): ResourceAmounts {
   if (said === undefined) return found;
   const counts = Object.entries(said).map(([kind, what]): [string, number] => [kind, countOf(what)]);
   return { ...found, generic: { ...found.generic, ...Object.fromEntries(counts) } };
 }
 
-/** Undefined when no ids were given. */
+/** Returns the generic resources that are configured as lists of IDs, or undefined if there are none. */
 function idsOf(said: Node["generic"] = {}): NodeView["genericIds"] {
   const named = Object.entries(said).filter(([, what]) => typeof what !== "number");
   return named.length === 0 ? undefined : (Object.fromEntries(named) as NonNullable<NodeView["genericIds"]>);
@@ -279,13 +280,13 @@ function add(a: ResourceAmounts, b: ResourceAmounts): ResourceAmounts {
   return { cpus: a.cpus + b.cpus, memoryBytes: a.memoryBytes + b.memoryBytes, generic };
 }
 
-/** As ssh-keygen shows it: "SHA256:…" of the key in "type base64". */
+/** Returns the fingerprint of a key in the form "type base64", as ssh-keygen shows it: "SHA256:…". */
 function fingerprintOf(hostKey: string): string {
   const blob = Buffer.from(hostKey.split(" ")[1] ?? "", "base64");
   return `SHA256:${createHash("sha256").update(blob).digest("base64").replace(/=+$/, "")}`;
 }
 
-/** The port is left out where it is the usual one. */
+/** Formats an SSH address, omitting the default port. */
 function showAddress({ host, port }: SshAddress): string {
   return port === 22 ? host : `${host}:${port}`;
 }
@@ -299,7 +300,7 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
   };
 }
 
-/** `message`: why its host could not be cleaned when that was tried last. */
+/** `message` is the reason why the last attempt to clean up the host failed. */
 function removedNodeView(state: State, removed: RemovedNode, message: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;
   const volumes = [...state.volume.values()].filter(({ id: volume }) =>

@@ -1,5 +1,5 @@
-// Streams and terminals that are open: how many each caller has, and whether each still may have them. A token is checked when a stream begins;
-// one that is revoked or expires later ends its streams within a second.
+// Tracks the open event streams and exec sessions of each caller and enforces their limits. Tokens are rechecked every
+// second, so the streams of a revoked or expired token end within a second.
 
 import { whyEnded } from "../auth/user-tokens.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -9,13 +9,16 @@ import type { Actor } from "./context.ts";
 import { Limit, MAX_STREAMS } from "./limits.ts";
 
 const CHECK_MS = 1_000;
-/** In all streams of one caller: each has its own limit too, but 64 that are read by nobody must not take a gigabyte. */
+/**
+ * Buffer limit for all streams of one caller together. Each stream also has its own limit, but 64 unread streams must
+ * not use a gigabyte.
+ */
 const MAX_WAITING_BYTES = 64 * 1_048_576;
 
 export type OpenStream = {
-  /** Called once if the caller's token stops counting while it is open. */
+  /** Called once if the caller's token becomes invalid while the stream is open. */
   readonly end: (why: DavitError) => void;
-  /** What is in memory because one side does not take it. */
+  /** Returns the bytes that are buffered in memory because the receiver has not read them. */
   readonly waitingBytes: () => number;
 };
 type Entry = { readonly actor: Actor; readonly stream: OpenStream };
@@ -36,7 +39,10 @@ export class OpenStreams {
     this.#clock = clock;
   }
 
-  /** Takes a place; gives the way to return it. Throws `too_many`. */
+  /**
+   * Registers a stream and returns a function that unregisters it. Throws `too_many` if the caller has too many
+   * streams.
+   */
   open(actor: Actor, stream: OpenStream): () => void {
     const giveBack = this.#limit.take(actor);
     const open = { actor, stream };
@@ -48,14 +54,14 @@ export class OpenStreams {
     };
   }
 
-  /** Whether more waits in a caller's streams than may: the one that grows is to be cut. */
+  /** Whether a caller's streams together exceed the buffer limit. If so, the stream that is growing must be closed. */
   isTooMuchWaiting({ id }: Actor): boolean {
     let bytes = 0;
     for (const { actor, stream } of this.#open) if (actor.id === id) bytes += stream.waitingBytes();
     return bytes > MAX_WAITING_BYTES;
   }
 
-  /** Why a caller who was let in may no longer do anything; undefined while all is well. */
+  /** Returns an error if the token of an authenticated caller has become invalid, otherwise undefined. */
   refusalOf({ id, name, scopes }: Actor): DavitError | undefined {
     if (id === "socket" || id === "anybody") return undefined;
     const record = this.#backend.world().state.userToken.get(id);
@@ -66,7 +72,7 @@ export class OpenStreams {
     });
   }
 
-  /** Looks every second while something is open. */
+  /** Schedules the next token check while any stream is open. */
   #watch(): void {
     this.#isWatching = this.#open.size > 0;
     if (this.#isWatching) this.#clock.after(CHECK_MS, () => (this.#check(), this.#watch()));

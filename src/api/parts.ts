@@ -1,4 +1,5 @@
-// What handlers are given: the backend, the options of the application, and what limits and remembers requests. Types only.
+// Defines the dependencies of the API handlers: the backend, the application's options, the request limits and the
+// idempotency cache.
 
 import type { Clock } from "../ports/clock.ts";
 import type { Log } from "../ports/log.ts";
@@ -10,19 +11,21 @@ import type { OpenStreams } from "./open-streams.ts";
 import type { RequestBodies } from "./request-body.ts";
 
 export type ApiOptions = {
-  /** Default: the package's. */
+  /** The version that the API reports. Default: the version in package.json. */
   readonly version?: string;
   readonly signer: Signer;
   readonly verifier: Verifier;
   readonly log: Log;
   readonly clock: Pick<Clock, "after">;
-  /** The TCP side listens beyond loopback, so it may be addressed by any name. */
+  /**
+   * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
+   */
   readonly anyHost?: boolean;
-  /** How often an idle event stream shows that it is alive. Default 15 s. */
+  /** Interval between keep-alive comments on event streams. Default: 15 s. */
   readonly keepAliveMs?: number;
 };
 
-/** What handlers are given. */
+/** The dependencies that every handler receives. */
 export type Parts = {
   readonly backend: Backend;
   readonly options: ApiOptions;

@@ -1,6 +1,7 @@
-// How far a service is on its way to what is desired, and whether a waiting command may end. The message always says what it waits for. Tasks are
-// healthy a moment before every node routes to them, so the end waits for the routes too: who waited for a deploy calls the service at once.
-// Pure, but for what `RoutePropagation` remembers of one waiting command.
+// Computes a service's progress towards its desired state, and whether a CLI command that waits for it is done. The
+// message always says what is being waited for. Tasks become healthy shortly before all nodes route to them, so
+// completion also waits for the routes: users call a service right after a deploy. Pure, except for `RoutePropagation`,
+// which keeps state for one waiting command.
 
 import type { ProgressView } from "../contract/system.ts";
 import { heldBack } from "../core/facts/dependencies.ts";
@@ -28,12 +29,15 @@ import { jobProgress } from "./jobs.ts";
 import { type Counted, countService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 
-/** So many failed attempts of one task are no accident. */
+/** After this many failed attempts, a task counts as failing persistently. */
 const SEVERAL_FAILURES = 3;
 
 type Verdict = Pick<ProgressView, "state" | "done" | "ok" | "message">;
 
-/** The progress of one service, by id. `waitMonitor`: not done before the watching after convergence is over. */
+/**
+ * Returns the progress of a service. With `waitMonitor`, the service is not done until the rollout's monitor period has
+ * ended.
+ */
 export function progressView(world: World, serviceId: string, waitMonitor: boolean): ProgressView {
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === serviceId);
@@ -90,7 +94,7 @@ function removal(world: World, tasks: readonly Task[]): Verdict {
   return { state: "removing", done: false, ok: true, message };
 }
 
-/** Its node is lost, or the node's engine does not answer. */
+/** Whether the task's node is lost, or the node's container engine does not answer. */
 function cannotBeStopped(world: World, task: Task): boolean {
   return (
     isOnLostNode(world, task) || (task.desired !== "running" && engineCondition(world.state, task.nodeId) !== undefined)
@@ -103,12 +107,12 @@ function removedLater(count: number): string {
     : `${count} tasks on nodes that cannot be reached are removed when these are back`;
 }
 
-/** It is to stop: out of the routes first, then by its agent. */
+/** Whether the task is being stopped. It is removed from the routes first, then its agent stops it. */
 function isLeaving(task: Task): boolean {
   return task.desired !== "running" || task.withdrawal !== undefined;
 }
 
-/** Its container may still be there. */
+/** Whether the task's container may still exist. */
 function isHeld(world: World, task: Task): boolean {
   if (task.nodeId === undefined) return false;
   const status = world.state.taskStatus.get(task.id);
@@ -137,7 +141,7 @@ function judge(world: World, counted: Counted, updated: number, tasks: readonly 
   if (again !== undefined) return again;
   const waiting = unplaceable(world, live);
   if (waiting !== undefined) {
-    // a node that is merely silent may be the one that takes it
+    // A silent node is not lost yet, and may still take the task.
     const done = !isMoving(world, counted) && !isAnyNodeSilent(world);
     return { state: "unplaceable", done, ok: false, message: waiting };
   }
@@ -154,7 +158,7 @@ function movesLeft(count: number): string {
   return count === 1 ? "1 task is still to move" : `${count} tasks are still to move`;
 }
 
-/** Another service comes first: with it fails what waits for it. */
+/** Returns the outcome for a service that waits for a dependency. If the dependency fails, this service fails too. */
 function heldVerdict(world: World, { service, version }: Counted, tasks: readonly Task[]): Verdict | undefined {
   const held = heldBack(world, service, version, tasks);
   if (held === undefined) return undefined;
@@ -170,13 +174,16 @@ function stuckVerdict({ service }: Counted, rollout: Rollout): Verdict | undefin
   return { state: "paused", done: true, ok: false, message: rollout.message };
 }
 
-/** Asked for, and not yet done. */
+/** Whether a paused rollout was asked to resume and has not resumed yet. */
 function isToGoOn({ asked }: Service, rollout: Rollout): boolean {
   if (asked?.paused === true) return false;
   return rollout.paused?.byHand === true || (asked?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
 }
 
-/** New tasks that are all healthy beside the old ones: the command need not wait for a person. */
+/**
+ * Returns the outcome of a canary or blue-green rollout whose new tasks are all healthy beside the old ones. The
+ * command does not wait for a manual promotion.
+ */
 function besideVerdict({ service, version }: Counted, rollout: Rollout, waitMonitor: boolean): Verdict | undefined {
   const isPromoted = (service.asked?.promotions ?? 0) > (rollout.answered?.promotions ?? 0);
   if (rollout.state === "switched")
@@ -187,9 +194,9 @@ function besideVerdict({ service, version }: Counted, rollout: Rollout, waitMoni
   return { state: "trial", done: isUntilPromoted && !isPromoted, ok: true, message: rollout.message };
 }
 
-/** All that is desired is there. A rollback that nobody asked for is a failed change. */
+/** Returns the outcome when all desired tasks are running. An automatic rollback counts as a failed change. */
 function settled({ service, desired }: Counted, rollout: Rollout, waitMonitor: boolean): Verdict {
-  // what was changed after it, such as the number of replicas, has not failed with it
+  // A rollback is not reported for a later change, such as scaling.
   const isLast = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
   if (rollout.state === "rolled_back" && isLast)
     return { state: "rolled_back", done: true, ok: service.isAutoRollback !== true, message: rollout.message };
@@ -204,8 +211,8 @@ function settled({ service, desired }: Counted, rollout: Rollout, waitMonitor: b
 }
 
 /**
- * The change is over, and to wait for the tasks that are not healthy is in vain: it went on in spite of them, or they failed several times. A task
- * that was merely restarted is waited for.
+ * Returns a failure if the rollout has ended and waiting for the unhealthy tasks is pointless: the rollout continued
+ * despite them, or they failed repeatedly. A task that was merely restarted is still waited for.
  */
 function lastingFailures(world: World, counted: Counted, rollout: Rollout): Verdict | undefined {
   const { service, live, healthy, desired } = counted;
@@ -219,7 +226,10 @@ function lastingFailures(world: World, counted: Counted, rollout: Rollout): Verd
   return { state: "converged", done: true, ok: false, message: notHealthy(failing.length, desired) };
 }
 
-/** Ended well twice, and started again by its restart policy: it was meant to run once, so waiting on is in vain. */
+/**
+ * Returns a failure if a task has completed successfully more than once and its restart policy keeps restarting it. It
+ * was probably meant to run once, so waiting is pointless.
+ */
 function runningAgain(world: World, { service, version, live }: Counted): Verdict | undefined {
   if (version.spec.template.restart.condition !== "any") return undefined;
   const { state } = world;
@@ -231,7 +241,7 @@ function runningAgain(world: World, { service, version, live }: Counted): Verdic
   return { state: "converging", done: true, ok: false, message: `${taskName(task, state)}: ${RUNS_AGAIN}` };
 }
 
-/** Why a task finds no node; waiting for the one before it to stop is no such reason. */
+/** Returns why a task cannot be placed on a node. Waiting for its predecessor to stop does not count. */
 function unplaceable(world: World, live: readonly Task[]): string | undefined {
   const task = live.find(
     (candidate) => candidate.nodeId === undefined && candidate.waiting !== undefined && !isBehind(world, candidate),
@@ -243,14 +253,17 @@ function unplaceable(world: World, live: readonly Task[]): string | undefined {
   return found === undefined ? undefined : `${taskName(found, world.state)}: ${found.waiting}`;
 }
 
-/** Also for the moment between the end of the one before and the plan that sees it. */
+/**
+ * Whether the task waits for its predecessor to stop. This stays true after the predecessor has ended, until the next
+ * plan runs.
+ */
 function isBehind(world: World, task: Task): boolean {
   const before = task.replaces === undefined ? undefined : world.state.task.get(task.replaces);
   if (before === undefined || isOnLostNode(world, before)) return false;
   return isLeaving(before) && task.waitsFor === "task";
 }
 
-/** Some task is still on its way to healthy, so room may yet come of it. */
+/** Whether some task is still starting, so that capacity may yet become free. */
 function isMoving(world: World, { live, healthy }: Counted): boolean {
   return live.some(
     (task) =>
@@ -275,23 +288,29 @@ function whatIsAwaited(world: World, { service, version, live, desired }: Counte
   return `${updated} of ${desired} tasks are ${isChange ? "updated" : "healthy"}`;
 }
 
-/** It usually takes less; a person wants no line about that. */
+/** Route propagation usually takes less than this, so shorter waits are not mentioned in the message. */
 const SAID_AFTER_MS = 1_000;
 
-/** What is looked at: `revision` is that of the world, `nowMs` any clock in milliseconds that goes forwards. */
+/**
+ * The state at one point in time. `revision` is the revision of `world`; `nowMs` can come from any clock that moves
+ * forward.
+ */
 type Look = { readonly world: World; readonly revision: number; readonly nowMs: number };
 
 export class RoutePropagation {
-  /** When each service was first seen to be done, and the revision that says so. */
+  /** For each service, the time and revision at which it was first seen to be done. */
   readonly #done = new Map<string, Pick<Look, "revision" | "nowMs">>();
   #isWaiting = false;
 
-  /** Some service waited for nothing but routes when it was judged last. */
+  /** Whether, in the last evaluation, some service was only waiting for routes. */
   get isWaiting(): boolean {
     return this.#isWaiting;
   }
 
-  /** No service is done before all nodes in reach have applied routes as of when it was first seen to be, as long as a stop would wait for them. */
+  /**
+   * Delays `done` until all connected nodes have applied the routes of the revision at which a service was first done.
+   * The timeout is the same as for deregistering a task.
+   */
   judge(look: Look, views: readonly ProgressView[]): readonly ProgressView[] {
     this.#isWaiting = false;
     return views.map((view) => this.#judge(look, view));
@@ -299,7 +318,7 @@ export class RoutePropagation {
 
   #judge({ world, revision, nowMs }: Look, view: ProgressView): ProgressView {
     const mode = world.state.service.get(view.serviceId)?.mode;
-    // nobody calls a job that has ended
+    // Routes do not matter for a service that is unfinished, failed or without healthy tasks, nor for a job.
     if (!view.done || !view.ok || view.healthy === 0 || (mode !== undefined && isJobMode(mode))) {
       this.#done.delete(view.serviceId);
       return view;

@@ -1,5 +1,5 @@
-// Reads the body of a request whole, before anything is done with it. Bounded in size, in what one caller may have in memory, and in time: a body
-// must make progress, so that an upload over a slow line passes and one that was left unfinished gives its place back.
+// Reads a whole request body into memory before the request is handled. Limits the size of a body and the total per
+// caller. The timeout depends on progress, so a slow upload succeeds and an abandoned one releases its memory.
 
 import { DavitError } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
@@ -7,15 +7,18 @@ import type { Clock } from "../ports/clock.ts";
 import type { Actor } from "./context.ts";
 import { Limit, MAX_BODIES_BYTES } from "./limits.ts";
 
-/** In each period of this length a body must bring at least MIN_PROGRESS_BYTES, or end. A line that stalls for some seconds is no reason to refuse. */
+/**
+ * In each period of this length, a body must deliver at least MIN_PROGRESS_BYTES or end. It is long enough to tolerate
+ * a connection that stalls for a few seconds.
+ */
 export const PROGRESS_MS = 30_000;
-/** 137 bytes a second: slower than any line that people use. */
+/** Equals 137 bytes per second, which is slower than any real connection. */
 export const MIN_PROGRESS_BYTES = 4_096;
 
-/** Room for a body grows from this size by doubling. */
+/** The initial size of a body's buffer. It doubles when it is full. */
 const FIRST_ROOM_BYTES = 65_536;
 
-/** A body that was read, and the way to say that it is no longer needed. */
+/** A body that was read. Call `release` when it is no longer needed. */
 export type ReceivedBody = { readonly bytes: Uint8Array<ArrayBuffer>; readonly release: () => void };
 
 export class RequestBodies {
@@ -32,7 +35,10 @@ export class RequestBodies {
     this.#clock = clock;
   }
 
-  /** Throws `too_large`, `too_many`, `timeout` for a body that makes no progress, `invalid_input` for one that breaks off. */
+  /**
+   * Reads a body. Throws `too_large`, `too_many`, `timeout` if the body stalls, or `invalid_input` if the connection
+   * ends early.
+   */
   async read(request: Request, actor: Actor): Promise<ReceivedBody> {
     const { body, headers } = request;
     if (Number(headers.get("content-length") ?? 0) > MAX_BODY_BYTES) throw tooLarge();
@@ -68,7 +74,7 @@ export class RequestBodies {
     }
   }
 
-  /** Calls `giveUp` once after a period in which too little came. */
+  /** Calls `onStall` once, after the first period in which too few bytes arrived. */
   #watch(giveUp: () => void): { size: number; isLate: boolean; stop: () => void } {
     let before = 0;
     const look = (): void => {

@@ -1,4 +1,4 @@
-// Rollouts in the API: the handlers, and what is shown of rollouts and of the history of a service's versions.
+// Handles the API endpoints for rollouts, and builds the views of rollouts and of a service's version history.
 
 import { describeSpecChange } from "../core/commands/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
@@ -39,7 +39,7 @@ export function rolloutHandlers(parts: Parts): Handlers<typeof contract> {
   };
 }
 
-/** All changes of services that are not their first deploy: those under way first, then the newest first. */
+/** Returns the rollouts of all services, except first deploys. Rollouts in progress come first, then the newest. */
 export function rolloutViews({ state }: World, stack?: string): readonly RolloutView[] {
   const views = [...state.service.values()]
     .filter((service) => stack === undefined || service.stack === stack)
@@ -51,7 +51,7 @@ export function rolloutViews({ state }: World, stack?: string): readonly Rollout
   );
 }
 
-/** A service's rollout, if there is one, and every kept version, the newest first. */
+/** Returns a service's rollout, if any, and all stored versions, newest first. */
 function rolloutDetailView({ state }: World, service: Service): RolloutDetailView {
   const versions = versionsOf(state, service.id);
   return {

@@ -1,4 +1,5 @@
-// Secrets in the API: the handlers, and what is shown of them. Values are sealed here, before any command sees them, and never shown.
+// Handles the API endpoints for secrets and builds their views. Values are sealed (encrypted) here, before any command
+// sees them, and are never returned.
 
 import type { GivenSecret } from "../core/commands/check-secrets.ts";
 import { type Fault, invalid, refuse } from "../core/commands/fault.ts";
@@ -50,7 +51,10 @@ export function secretHandlers(parts: Parts): Handlers<typeof contract> {
 
 type Given = NonNullable<StackSpec["secrets"]>[number];
 
-/** Seals values as they came. Throws `invalid_input` with all that is wrong with them, and without the values themselves. */
+/**
+ * Validates and seals the secrets of a request. Throws `invalid_input` with all validation errors; the errors never
+ * contain the values.
+ */
 export function sealSecrets(
   backend: Pick<Backend, "sealSecret">,
   what: string,

@@ -1,4 +1,5 @@
-// Where the API listens: the owner's unix socket (mode 0600, no token), and TCP on loopback (token needed). Nothing else unless asked.
+// Starts the API's listeners: a Unix socket for its owner (mode 0600, no token needed) and a TCP port (token needed).
+// TCP listens on loopback unless configured otherwise.
 
 import { chmodSync, existsSync, mkdtempSync, renameSync, rmSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -10,25 +11,28 @@ import { isLoopback } from "./host-check.ts";
 import type { ApiOptions } from "./parts.ts";
 import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
 
-/** Idle event streams send a comment every 15 s: a connection that is silent for this long is dead. */
+/** Idle event streams send a comment every 15 s, so a connection that is silent for this long is dead. */
 const IDLE_TIMEOUT_S = 120;
 
 export type Listening = {
-  /** The TCP port that was taken; undefined when TCP was not asked for. */
+  /** The bound TCP port, or undefined if TCP is disabled. */
   readonly port: number | undefined;
-  /** Ends all connections, streams included. */
+  /** Stops listening and closes all connections, including streams. */
   readonly stop: () => Promise<void>;
 };
 
 export type ServeOptions = ApiOptions & {
   readonly backend: Backend;
-  /** Absent: no socket. */
+  /** The path of the Unix socket. If absent, no socket is created. */
   readonly socketPath?: string;
-  /** Absent: no TCP. Port 0 takes any free one. */
+  /** The TCP address. If absent, TCP is disabled. Port 0 selects any free port. */
   readonly listen?: { readonly host: string; readonly port: number } | undefined;
 };
 
-/** Listens. Throws `unavailable` when a socket or port cannot be taken. The caller holds the lock of the data directory: a socket file found is a dead one's. */
+/**
+ * Starts listening. Throws `unavailable` if the socket or port cannot be bound. The caller must hold the lock of the
+ * data directory, so an existing socket file is stale and can be replaced.
+ */
 export function serveApi(options: ServeOptions): Listening {
   const { backend, socketPath, listen: tcp } = options;
   const app = createApi(backend, { ...options, anyHost: tcp !== undefined && !isLoopback(tcp.host) });
@@ -51,7 +55,10 @@ export function serveApi(options: ServeOptions): Listening {
   };
 }
 
-/** Made in a folder that only the owner may enter and moved from there: at no moment could anybody else connect. */
+/**
+ * Creates the socket in a folder that only the owner can enter, then moves it into place. So other users cannot connect
+ * before its mode is set.
+ */
 function serveSocket(app: ApiApp, path: string): { stop(force?: boolean): Promise<void> } {
   const folder = mkdtempSync(`${path}.`);
   try {
@@ -83,7 +90,7 @@ function handlers(app: ApiApp, transport: Transport) {
     fetch: (request: Request, server: Bun.Server<SocketHandlers>) =>
       app.fetch(request, { transport, upgrade: (raw, data) => server.upgrade(raw, { data }) }),
     websocket: webSocketHandler,
-    // the application has its own limit for all but archives, which it reads as they come
+    // The application enforces its own limit on all bodies except archives, which it streams.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     idleTimeout: IDLE_TIMEOUT_S,
     development: false,

@@ -1,5 +1,6 @@
-// Why a service does not run as it should, and what to do: an ordered table of rules over its tasks. A task that is merely starting, or waits for
-// its turn, is no problem. The hints name no commands, because they are also read in a browser. Pure.
+// Diagnoses why a service is not running correctly, by applying an ordered list of rules to its tasks. A task that is
+// merely starting or waiting for its turn is not a problem. The hints name no CLI commands, because the dashboard shows
+// them too. Pure.
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
@@ -28,7 +29,10 @@ type Rule = {
   readonly hint: string;
 };
 
-/** A new attempt keeps the reason of the one before until it runs. Rules look at the reason too, so that the hint stays with it. */
+/**
+ * The first matching rule wins. A new attempt keeps the failure reason of the previous one until it runs. The rules
+ * also match on the reason, so that the hint always fits it.
+ */
 const RULES: readonly Rule[] = [
   {
     applies: (task, _, world) => isStranded(world, task),
@@ -73,7 +77,10 @@ const RULES: readonly Rule[] = [
   },
 ];
 
-/** `live`: its tasks that should run. A job has no problem: its runs say how they ended. */
+/**
+ * Returns the service's problem, if any. `live` are its tasks that should run. Jobs never have a problem here, because
+ * their runs report failures.
+ */
 export function serviceProblem(world: World, service: Service, live: readonly Task[]): ServiceView["problem"] {
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
@@ -84,7 +91,7 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     const task = unwell.find((one) => applies(one, state.taskStatus.get(one.id), world));
     if (task === undefined) continue;
     const view = taskView(world, task);
-    // a container that runs again no longer has the reason of the one before
+    // A restarted container no longer has the failure reason of the previous attempt.
     const isRetry =
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
@@ -104,7 +111,7 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     : undefined;
 }
 
-/** The first label that the task's constraints ask for and that no node has. */
+/** Returns the first label that the task's constraints require and that no node has. */
 function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
   const nodes = [...state.node.values()];
   return templateOf(state, task)
@@ -115,7 +122,10 @@ function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
     .find((label) => label !== undefined);
 }
 
-/** A task on a lost node matters only until its slot has another one. Then the replacement tells how the service is. */
+/**
+ * Whether a task may indicate a problem. A task on a lost node counts only until its slot has a replacement; after
+ * that, the replacement counts.
+ */
 function isUnwell(world: World, task: Task, live: readonly Task[]): boolean {
   if (isOnLostNode(world, task))
     return !live.some(
@@ -124,12 +134,15 @@ function isUnwell(world: World, task: Task, live: readonly Task[]): boolean {
   return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isFinished(world.state, task);
 }
 
-/** It counts as healthy, but its agent says that it does not listen. */
+/** Whether the task counts as healthy although its agent reports that it is not listening. */
 function hasWarning(status: TaskStatus | undefined): boolean {
   return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;
 }
 
-/** Follows depends_on to the first service that waits for no other, and says whether that one has failed. */
+/**
+ * Follows depends_on to the first service that is not waiting for another one, and returns whether that service has
+ * failed.
+ */
 function waitsInVain(world: World, waiting: Service): boolean {
   const { state } = world;
   const seen = new Set<Service>();

@@ -1,4 +1,5 @@
-// Services in the API: the handlers, and what is shown of a service. A view puts what is desired beside what is there.
+// Handles the API endpoints for services and builds their views. A service's view shows its desired state beside its
+// actual state.
 
 import { resolveService } from "../core/commands/resolve.ts";
 import {
@@ -50,7 +51,7 @@ function view({ backend }: Parts, service: Service): ServiceView {
   return serviceView(world, countService(world, service, tasksOf(world, service.id)));
 }
 
-/** The service's id, once it is known that the caller may change it. */
+/** Checks that the caller may change the service, and returns its id. */
 function allowed(parts: Parts, actor: Actor, action: string, ref: string): string {
   const service = find(parts, ref);
   requireStack(parts, actor, action, service.stack);
@@ -128,24 +129,27 @@ function tasksOf(world: World, serviceId: string): readonly Task[] {
   return [...world.state.task.values()].filter((task) => task.serviceId === serviceId);
 }
 
-/** A service with its present tasks, looked up once for both. */
+/** A service with its current tasks, computed once for the service view and the progress view. */
 export type Counted = {
   readonly service: Service;
   readonly version: ServiceVersion;
-  /** To run and not being withdrawn. */
+  /** The tasks that should run and are not being deregistered. */
   readonly live: readonly Task[];
-  /** Those of them that fill the slots: while two versions run side by side, of the one that does. */
+  /**
+   * The live tasks that fill the slots. While two versions run side by side, only the tasks of the serving version
+   * count.
+   */
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
   readonly desired: number;
 };
 
-/** Tasks by service: one walk for a list of services. */
+/** Groups all tasks by service id in one pass, for listing many services. */
 export function tasksByService(world: World): ReadonlyMap<string, readonly Task[]> {
   return Map.groupBy(world.state.task.values(), (task) => task.serviceId);
 }
 
-/** What counts of a service's tasks now. */
+/** Classifies a service's tasks as live, serving and healthy, and computes the desired count. */
 export function countService(world: World, service: Service, tasks: readonly Task[]): Counted {
   const version = currentVersion(world.state, service);
   const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
@@ -154,7 +158,10 @@ export function countService(world: World, service: Service, tasks: readonly Tas
   return { service, version, live, serving, healthy, desired: desiredCount(world, service, version, live) };
 }
 
-/** Not one that is on trial, nor one that is only kept for a way back. */
+/**
+ * False for a new task that is not promoted yet (canary or blue-green), and for an old task that is only kept for a
+ * rollback.
+ */
 function isServing(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   const rollout = state.rollout.get(service.id);
   if (!isBeside(rollout) || rollout.toVersion !== service.version || rollout.force !== service.force) return true;
@@ -165,7 +172,7 @@ function desiredCount(world: World, service: Service, version: ServiceVersion, l
   switch (service.mode.kind) {
     case "replicated":
       return wantedReplicas(service) ?? 0;
-    // what runs of a job comes and goes: its runs say how far it is
+    // A job has no fixed number of running tasks; its runs report its progress.
     case "replicated-job":
     case "global-job":
       return live.length;
@@ -174,7 +181,7 @@ function desiredCount(world: World, service: Service, version: ServiceVersion, l
   }
 }
 
-/** Nodes that a global service is for: those that meet its placement and can be reached. */
+/** Counts the nodes that should run a task of a global service: those that match its placement and are available. */
 function globalNodes(world: World, version: ServiceVersion, live: readonly Task[]): number {
   const { placement } = version.spec.template;
   const has = new Set(live.map((task) => task.onlyNode ?? task.nodeId));
@@ -201,7 +208,7 @@ function globalNodes(world: World, version: ServiceVersion, live: readonly Task[
   return count;
 }
 
-/** A service in a list. */
+/** Builds the view of a service as it appears in lists. */
 export function serviceView(world: World, { service, version, live, serving, healthy, desired }: Counted): ServiceView {
   const { state } = world;
   const rollout = state.rollout.get(service.id);
@@ -246,7 +253,7 @@ function byFrequency(reasons: readonly string[]): readonly string[] {
   return [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1)).map(([reason]) => reason);
 }
 
-/** A service with all that there is to it. `shown`: what the caller sees of a specification. */
+/** Builds the detailed view of a service. `filterSpec` returns the form of a specification that the caller may see. */
 function serviceDetailView(
   world: World,
   service: Service,
@@ -273,7 +280,7 @@ function versionView(version: ServiceVersion): ServiceVersionView {
   return { version: version.version, hash, templateHash, stable, createdAt: iso(version.createdAtMs), spec };
 }
 
-/** All services, by name. */
+/** Returns all services, sorted by name. */
 export function serviceViews(world: World, stack?: string): readonly ServiceView[] {
   const tasks = tasksByService(world);
   return [...world.state.service.values()]

@@ -1,4 +1,5 @@
-// Stacks in the API: the handlers, and what is shown of a stack. It is summed up from the views of its services.
+// Handles the API endpoints for stacks and builds their views. A stack's view is aggregated from the views of its
+// services.
 
 import { unchanged } from "../core/commands/command.ts";
 import { deployStack, removeStack } from "../core/commands/deploy-stack.ts";
@@ -64,7 +65,7 @@ export function stackHandlers(parts: Parts): Handlers<typeof contract> {
   };
 }
 
-/** Stacks that have services, by name. */
+/** Returns all stacks that have services, sorted by name. */
 function stackViews(services: readonly ServiceView[]): readonly StackView[] {
   const stacks = Map.groupBy(
     services.filter((service) => service.stack !== undefined),
@@ -75,11 +76,11 @@ function stackViews(services: readonly ServiceView[]): readonly StackView[] {
 
 const ON_THE_MOVE: ReadonlySet<RolloutState | undefined> = new Set(["trial", "updating", "rolling_back"] as const);
 
-/** One stack from the views of its services. */
+/** Aggregates the views of a stack's services. */
 function stackView(name: string, services: readonly ServiceView[]): StackView {
   const isSettled = (service: ServiceView): boolean =>
     service.healthy === service.desired && !ON_THE_MOVE.has(service.rolloutState);
-  /** A paused update waits for a user. */
+  /** A paused update counts as waiting, because it needs a user's action. */
   const isWaiting = ({ waiting, rolloutState }: ServiceView): boolean =>
     waiting.length > 0 || rolloutState === "paused";
   const sum = (of: (service: ServiceView) => number): number =>

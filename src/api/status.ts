@@ -1,4 +1,5 @@
-// GET /v1/status: the problems of the cluster and the state of the controllers. A token that is limited to a stack sees only that stack's problems.
+// Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers. A token that is
+// limited to a stack sees only that stack's problems.
 
 import type * as contract from "../contract/status.ts";
 import { isPresent } from "../core/facts/tasks.ts";

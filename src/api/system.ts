@@ -1,4 +1,5 @@
-// The coordinator itself in the API: health, version, backup, audit trail, events, and the progress that commands wait for.
+// Handles the API endpoints about the coordinator itself: health, version, backup, audit log, events, and the progress
+// stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -14,14 +15,17 @@ import { RoutePropagation, progressView } from "./progress.ts";
 import type * as contract from "../contract/system.ts";
 import { iso, maybe } from "./time.ts";
 
-/** Events read from history at once while a reader catches up. */
+/** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE = 500;
 const MAX_AUDIT = 1_000;
-/** Changes within this time are told together: a person sees no difference, and thirty starting tasks make one line of work. */
+/**
+ * Changes within this time are sent as one update. A user notices no delay, and thirty starting tasks cause only one
+ * evaluation.
+ */
 const PROGRESS_PAUSE_MS = 100;
-/** The grace below ends with time alone. */
+/** Progress is also polled, because the grace period below expires without any state change. */
 const PROGRESS_LOOK_MS = 500;
-/** What finds no node may find one in a moment: a node that is just back, a port that is just given up. */
+/** An unschedulable task may find a node a moment later, for example when a node returns or a port is released. */
 const UNPLACEABLE_GRACE_MS = 3_000;
 
 export function systemHandlers(parts: Parts): Handlers<typeof contract> {
@@ -55,7 +59,7 @@ export function systemHandlers(parts: Parts): Handlers<typeof contract> {
       const past = query.past ?? false;
       const page =
         asked === undefined && !past && query.last === undefined ? undefined : await backend.events(asked ?? 0, 1);
-      // all that are kept begin with the oldest of them
+      // Without an explicit start, begin at the oldest stored event, or at the last `last` events.
       const since =
         asked ??
         (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1, page.newestSeq - (query.last ?? Infinity)));
@@ -94,11 +98,12 @@ async function readAudit(
   checkStart(query);
   const limit = Math.min(query.limit ?? MAX_AUDIT, MAX_AUDIT);
   if (query.last === undefined) return await backend.audit(query.since ?? 0, limit);
-  // its numbers have gaps, so they do not tell where the last ones begin; the store limits its length
+  // Audit sequence numbers have gaps, so the start of the last entries cannot be calculated. Reading all entries is
+  // safe, because the store limits their number.
   return (await backend.audit(0, Number.MAX_SAFE_INTEGER)).slice(-query.last).slice(0, limit);
 }
 
-/** It is sent also when it cannot be noted: a disk that is full is a reason to make one. */
+/** Sends a backup even if the audit entry cannot be written, because a full disk is a good reason to make a backup. */
 async function sendBackup(parts: Parts, actor: Actor): Promise<Response> {
   const { bytes, manifest } = await parts.backend.backup();
   const message = `${bytes.length} bytes, up to revision ${manifest.revision}`;
@@ -115,7 +120,10 @@ async function sendBackup(parts: Parts, actor: Actor): Promise<Response> {
   });
 }
 
-/** History first, then, unless only the past is wanted, what comes, without a gap and without a repetition. */
+/**
+ * Sends past events, then new events as they occur, without gaps or duplicates. With `past`, the stream ends after the
+ * past events.
+ */
 async function sendEvents(
   { backend }: Parts,
   sink: EventSink,
@@ -150,7 +158,7 @@ async function sendEvents(
   }
 }
 
-/** Looks after each change, and now and then; ends when every service is done. */
+/** Sends the progress of the services after each change, and polls in between. Ends when every service is done. */
 async function sendProgress(
   { backend }: Parts,
   sink: EventSink,
@@ -179,7 +187,7 @@ async function sendProgress(
         sink.send("end", {});
         return;
       }
-      // no change tells that nodes took over routes
+      // No change notification fires when nodes apply routes, so poll faster while waiting for them.
       await Promise.race([changed.wait(propagation.isWaiting ? PROGRESS_PAUSE_MS : PROGRESS_LOOK_MS), gone]);
       await pause(PROGRESS_PAUSE_MS);
     }
@@ -188,7 +196,7 @@ async function sendProgress(
   }
 }
 
-/** Not placeable counts as the end only when it stays so for a moment. */
+/** Treats an unschedulable service as done only after it has stayed unschedulable for the grace period. */
 function withGrace(view: ProgressView, stuckSince: Map<string, number>, nowMs: number): ProgressView {
   if (view.state !== "unplaceable") {
     stuckSince.delete(view.serviceId);
@@ -201,7 +209,7 @@ function withGrace(view: ProgressView, stuckSince: Map<string, number>, nowMs: n
 
 type ChangeSignal = { readonly raise: () => void; readonly wait: (timeoutMs: number) => Promise<void> };
 
-/** Something changed since the last wait, or will before the time is over. */
+/** Creates a change flag. `wait` resolves once the flag has been raised since the last wait, or after the timeout. */
 function createSignal(): ChangeSignal {
   let isRaised = false;
   let wake: (() => void) | undefined;

@@ -1,4 +1,5 @@
-// Tasks in the API: the handlers, and what is shown of a task. A view puts what was assigned and what the agent reported in one.
+// Handles the API endpoints for tasks and builds their views. A task's view combines its assignment with the status
+// that its agent reported.
 
 import { rebalance } from "../core/commands/rebalance.ts";
 import { resolveRef, resolveService, resolveTask } from "../core/commands/resolve.ts";
@@ -16,7 +17,7 @@ import type * as contract from "../contract/tasks.ts";
 import type { Parts } from "./parts.ts";
 import { iso, maybe } from "./time.ts";
 
-/** Arguments of one command. */
+/** Maximum number of arguments of an exec command. */
 const MAX_ARGUMENTS = 1_000;
 
 export function taskHandlers(parts: Parts): Handlers<typeof contract> {
@@ -64,7 +65,7 @@ export function taskHandlers(parts: Parts): Handlers<typeof contract> {
       return await bridgeExec({ parts, actor, c, node }, () => backend.openExec(task.id, options));
     },
     "POST /v1/rebalance": async ({ query, body, actor }) => {
-      // presence and figures are those of now, the records those of the commit
+      // Use the current presence and measurements, but the records that the command sees when it is committed.
       const command = rebalance({ worldOf: (state) => ({ ...backend.world(), state }), seen: body.moves });
       if (query.dryRun === true) return { dryRun: true, revision: backend.revision(), ...backend.dryRun(command) };
       const { result, revision } = await mutate(parts, actor, "rebalance", command);
@@ -90,7 +91,7 @@ function argumentsOf(text: string): readonly string[] {
   throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} texts`);
 }
 
-/** One task. */
+/** Builds the view of one task. */
 export function taskView(world: World, task: Task): TaskView {
   const { state } = world;
   const service = state.service.get(task.serviceId);
@@ -130,7 +131,7 @@ export function taskView(world: World, task: Task): TaskView {
   };
 }
 
-/** Before its node has said anything a task is pending or assigned. */
+/** Until its agent reports a status, a task is pending or assigned. */
 function stateOf(task: Task, status: TaskStatus | undefined): TaskState {
   if (status !== undefined) return shownState(task, status);
   return task.nodeId === undefined ? "pending" : "assigned";
@@ -155,13 +156,13 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
   return reason === "" ? where : `${where}; ${reason}`;
 }
 
-/** "n2 (firewall: nft is not installed)" */
+/** Formats a node's name with its network error, if any: "n2 (firewall: nft is not installed)". */
 function lateNode({ state }: World, { id, name }: Node): string {
   const trouble = state.nodeStatus.get(id)?.networkTrouble;
   return trouble === undefined ? name : `${name} (${trouble})`;
 }
 
-/** By service, then slot or node, the newest first within a slot. */
+/** Orders tasks by service, then slot or node, with the newest first within a slot. */
 export function compareTasks(a: TaskView, b: TaskView): number {
   return (
     compare(a.service, b.service) ||

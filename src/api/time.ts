@@ -1,11 +1,11 @@
-// Times as the API shows them. Pure.
+// Provides helpers for building API views: formatting of timestamps, and optional fields. Pure.
 
-/** ISO 8601 in UTC with milliseconds. */
+/** Formats a time as ISO 8601 in UTC, with milliseconds. */
 export function iso(atMs: number): string {
   return new Date(atMs).toISOString();
 }
 
-/** `{ [name]: … }`, or nothing where the value is absent: views have no empty fields. */
+/** Returns `{ [name]: value }`, or `{}` if the value is undefined. Spread it into a view to omit an absent field. */
 export function maybe<Name extends string, Value>(
   name: Name,
   value: Value | undefined,

@@ -1,17 +1,18 @@
-// What the API needs of the coordinator to answer about usage. A node that does not answer makes no call fail. Types only.
+// Defines the interface through which the API reads resource usage from the coordinator. A node that does not answer
+// never makes a call fail.
 
 import type { UsageHistoryView, UsageView } from "../contract/usage.ts";
 import type { Node } from "../core/model/records.ts";
 import type { UsageReading } from "../core/model/usage-counters.ts";
 
-/** The counters of a node, or why there are none. */
+/** The usage counters of a node, or a string that explains why they are missing. */
 export type NodeReading = { readonly node: Node; readonly reading: UsageReading | string };
 
 export interface Usage {
-  /** Means of the last seconds. Takes a second if nobody has asked for a while. */
+  /** Returns the average usage of the last few seconds. Takes a second if there was no recent call. */
   readonly present: () => Promise<UsageView>;
-  /** For programs that calculate rates themselves. */
+  /** Returns the raw counters, for clients that calculate rates themselves. */
   readonly readings: () => Promise<readonly NodeReading[]>;
-  /** `key`: the ID of a node or service, or WHOLE_CLUSTER. */
+  /** Returns the usage history. `key` is the ID of a node or service, or WHOLE_CLUSTER. */
   history(key: string, seconds: number): Promise<UsageHistoryView>;
 }

@@ -1,4 +1,4 @@
-// Usage in the API: the handlers.
+// Handles the API endpoints for current and past resource usage.
 
 import type * as contract from "../contract/usage.ts";
 import { resolveRef, resolveService } from "../core/commands/resolve.ts";

@@ -1,9 +1,9 @@
-// Answers that were made already: the JSON text of a read, kept until anything changes, or for a quarter of a second, because what nodes
-// measure changes without a commit. Under load a read is then a look-up; what a reader sees is never older than its own last write.
+// Caches the JSON responses of read requests until the next change. Entries also expire after 250 ms, because node
+// measurements change without a commit. A client therefore always sees its own writes.
 
-/** Distinct reads that are kept; more than the pages of a dashboard and the commands of a busy team. */
+/** Maximum number of cached responses. It is enough for all dashboard pages and the commands of a busy team. */
 const MAX_ENTRIES = 256;
-/** Bounds how old a figure that changes without a commit can be. */
+/** Limits how stale a value that changes without a commit can be. */
 const MAX_AGE_MS = 250;
 
 type Entry = { readonly text: string; readonly etag: string | undefined; readonly atMs: number };
@@ -28,7 +28,7 @@ export class ViewCache {
     this.#entries.set(key, { text, etag, atMs: this.#nowMs() });
   }
 
-  /** Something was committed: nothing of before may be shown. */
+  /** Drops all entries. Call it after every commit. */
   clear(): void {
     this.#entries.clear();
   }

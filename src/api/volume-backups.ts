@@ -1,4 +1,4 @@
-// Backups of volumes in the API: the handlers, and what is shown of them.
+// Handles the API endpoints for volume backups and builds their views.
 
 import type * as contract from "../contract/backups.ts";
 import type { VolumeBackupView } from "../contract/backups.ts";
@@ -70,7 +70,7 @@ export function volumeBackupHandlers(parts: Parts): Handlers<typeof contract> {
   };
 }
 
-/** Undefined for a volume that nobody wants backups of. */
+/** Returns undefined for a volume that has neither backups nor a backup configuration, and for a per-replica volume. */
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;

@@ -1,5 +1,5 @@
-// The data of a volume over HTTP: a tar archive of any size, out of a node or into one. It passes through as it comes, so that memory stays
-// small.
+// Handles the API endpoints that export, import and move the data of a volume. Data travels as a tar archive of any
+// size and is streamed to keep memory use low.
 
 import type { Command } from "../core/commands/command.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
@@ -58,7 +58,7 @@ export function volumeDataHandlers(parts: Parts): DataHandlers {
   };
 }
 
-/** Changes the result of a command to the transfers that it starts. */
+/** Wraps a command so that its result is the list of volume transfers that it starts. */
 function newTransfers(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
   return (state, context) => {
     const outcome = command(state, context);
@@ -69,12 +69,12 @@ function newTransfers(command: Command<unknown>): Command<readonly VolumeTransfe
   };
 }
 
-/** The present world, on the state that a command sees. */
+/** Returns a function that combines the current world with the state that a command sees. */
 function worldOf(backend: Backend): (state: State) => World {
   return (state) => ({ ...backend.world(), state });
 }
 
-/** Answers once the first bytes are there, so that what is wrong before is said as a problem. */
+/** Responds only after the first bytes have arrived, so that an early failure becomes a normal error response. */
 async function exportVolume(parts: Parts, actor: Actor, place: Place, isHead: boolean): Promise<Response> {
   const { backend, nodeStreams } = parts;
   const { volume, node } = dataPlace(backend.world().state, { ...place, worldOf: worldOf(backend) });
@@ -93,7 +93,10 @@ async function exportVolume(parts: Parts, actor: Actor, place: Place, isHead: bo
   }
 }
 
-/** An answer that has begun cannot carry an error, so an event gives the reason. */
+/**
+ * Reads a volume and records a failure as a cluster event, because a response that has already started cannot carry an
+ * error.
+ */
 async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
   try {
     yield* backend.readVolume(nodeId, volume);
@@ -142,7 +145,7 @@ type Upload = {
 
 type Imported = ArchiveContents & { readonly replacedFiles: number };
 
-/** Back when all of the data is on the node. It is put in place after that. */
+/** Resolves when all data has arrived on the node. The data replaces the volume's content afterwards. */
 async function receiveVolume(
   parts: Parts,
   upload: Upload,
@@ -158,7 +161,7 @@ async function receiveVolume(
   const giveBack = nodeStreams.take(actor, node);
   const imported = await unpack(backend, node.id, volume, upload).finally(giveBack);
   try {
-    // an upload may take long, and its token may have ended since
+    // An upload can take long, and the token may have expired or been revoked meanwhile.
     const refusal = streams.refusalOf(actor);
     if (refusal !== undefined) throw refusal;
     const command = ifUnchanged(

@@ -1,4 +1,4 @@
-// What the API shows of volumes and networks.
+// Builds the API views of volumes and networks.
 
 import { mounts } from "../core/commands/volume-users.ts";
 import { hindranceOf, isVolume, nodeName } from "../core/commands/volume-deletions.ts";
@@ -67,7 +67,9 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   };
 }
 
-/** Asks each node once, all at the same time. What is on removed nodes is left out. */
+/**
+ * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
+ */
 export async function volumeSizes({ backend }: Parts, volumes: readonly Volume[]): Promise<readonly VolumeSizeView[]> {
   const { state } = backend.world();
   const namesOn = new Map<NodeId, string[]>();
@@ -93,7 +95,10 @@ export async function volumeSizes({ backend }: Parts, volumes: readonly Volume[]
   return (await Promise.all(asked)).flat().sort(compare);
 }
 
-/** Nodes that only may have data are left out, unless it could not be deleted there. */
+/**
+ * Lists the pending deletions of volume data. A node that is not known to have data is omitted, unless the deletion
+ * failed there.
+ */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   return [...world.state.volumeDeletion.values()]
     .flatMap(({ id: volume, stack, askedAtMs, copies }) => {

@@ -1,4 +1,4 @@
-// Volumes and networks in the API: the handlers.
+// Handles the API endpoints for volumes and networks.
 
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { promoteCopy } from "../core/commands/promote-copy.ts";
@@ -14,7 +14,7 @@ import { networkView, volumeDeletionViews, volumeSizes, volumeView } from "./vol
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
 
-/** All volumes, by name. */
+/** Returns all volumes, sorted by name. */
 export function volumeViews(state: State): readonly contract.VolumeView[] {
   return volumesWithData(state)
     .map((volume) => volumeView(state, volume))

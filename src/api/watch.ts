@@ -1,5 +1,6 @@
-// GET /v1/watch: the lists of the cluster, then their changes, and its usage. The lists are the same for every role, so they are made and compared
-// once for all watchers; only the problems are filtered for tokens of one stack. While nobody watches, nothing runs and nothing is kept.
+// Handles GET /v1/watch, which streams the cluster's lists (nodes, services, tasks and so on), then their changes, and
+// resource usage. The lists are the same for every role, so they are built and compared once for all watchers; only
+// problems are filtered for tokens that are limited to a stack. Without watchers, nothing runs and no state is kept.
 
 import type { ClusterProblem } from "../contract/status.ts";
 import type { UsageView } from "../contract/usage.ts";
@@ -17,11 +18,14 @@ import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
 /** Changes within this time are sent together. */
 const GATHER_MS = 250;
 const USAGE_EVERY_MS = 5_000;
-/** The first event has everything: under a megabyte for 1,000 tasks, but several if they failed and have their last output. */
+/**
+ * Buffer limit per watcher. The first event contains the whole state: under 1 MB for 1,000 tasks, but several MB if
+ * they have failed and include their last output.
+ */
 const MAX_WAITING_BYTES = 16 * 1_048_576;
 
 type ListName = Exclude<keyof contract.WatchState, "revision" | "problems">;
-/** The items of a list by their keys. */
+/** The items of a list, by key. */
 type List = ReadonlyMap<string, object>;
 type Snapshot = { readonly lists: Readonly<Record<ListName, List>>; readonly problems: readonly ClusterProblem[] };
 
@@ -48,7 +52,7 @@ class Feed {
   readonly #stopListening: () => void;
   readonly #comparing: Loop;
   readonly #measuring: Loop;
-  /** What all watchers have. */
+  /** The state that was last sent to all watchers. */
   #snapshot: Snapshot;
   #revision: number;
   #usage: UsageView | undefined;
@@ -74,7 +78,7 @@ class Feed {
     if (this.#usage !== undefined) sink.send("usage", this.#usage);
   }
 
-  /** The feed stops with its last watcher. */
+  /** Removes a watcher. The feed stops when its last watcher is removed. */
   remove(sink: EventSink): "running" | "stopped" {
     this.#sinks.delete(sink);
     if (this.#sinks.size > 0) return "running";
@@ -107,7 +111,7 @@ class Feed {
   }
 
   async #measure(): Promise<number> {
-    // some fields change without a commit, such as the free disk space of a node
+    // Some fields change without a commit, such as a node's free disk space.
     this.#compareSoon();
     this.#usage = await this.#parts.backend.usage.present();
     for (const sink of this.#sinks.keys()) sink.send("usage", this.#usage);
@@ -140,7 +144,10 @@ function by<Key extends string>(key: Key, items: readonly Record<Key, string>[])
   return new Map(items.map((item) => [item[key], item]));
 }
 
-/** Without `before`: every list, also an empty one. */
+/**
+ * Returns the changed and removed items of each list that differs. If `before` is undefined, returns every list, even
+ * an empty one.
+ */
 function changesSince(
   before: Readonly<Record<string, List>> | undefined,
   after: Readonly<Record<string, List>>,

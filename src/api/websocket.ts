@@ -1,22 +1,23 @@
-// Websockets on Bun.serve: each connection carries its own handlers, and the server's one set of callbacks hands on to them.
+// Adapts the WebSocket API of Bun.serve, which has one set of callbacks per server, so that each connection can have
+// its own handlers.
 
 import type { ServerWebSocket } from "bun";
 
-/** What one websocket connection does. */
+/** The handlers of one WebSocket connection. */
 export type SocketHandlers = {
   readonly open: (socket: ServerWebSocket<SocketHandlers>) => void;
   readonly message: (socket: ServerWebSocket<SocketHandlers>, bytes: Uint8Array) => void;
-  /** The peer took what had piled up. */
+  /** Called when the send buffer has drained. */
   readonly drain: (socket: ServerWebSocket<SocketHandlers>) => void;
   readonly close: () => void;
 };
 
-/** One message holds one exec frame: a keystroke, or at most a chunk of a pipe. */
+/** One message holds one exec frame: a keystroke, or at most one chunk of piped input. */
 const MAX_MESSAGE_BYTES = 1024 * 1024;
-/** A terminal may stand still for long; pings keep the connection known to be alive. */
+/** A terminal can be idle for a long time; pings keep its connection from timing out. */
 const IDLE_TIMEOUT_S = 120;
 
-/** Bun.serve's callbacks. */
+/** The `websocket` option of Bun.serve. It forwards each callback to the connection's handlers. */
 export const webSocketHandler = {
   maxPayloadLength: MAX_MESSAGE_BYTES,
   idleTimeout: IDLE_TIMEOUT_S,

@@ -1,20 +1,21 @@
-// Whether claims that are known to be authentic allow what is asked: for whom, by whom, for what, until when, for which epoch, and
-// answering which challenge. Times are given, never read. Every refusal is `unauthenticated`, a missing scope is `forbidden`. Pure.
+// Validates the claims of a token whose signature is already verified: audience, issuer, expiry, challenge, epoch and
+// scope. A missing scope is `forbidden`; every other failure is `unauthenticated`. Pure: the caller passes the current
+// time.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { Epoch } from "../core/model/lease.ts";
 import type { Claims } from "../ports/signer.ts";
 
-/** What the claims must say. What is absent is not judged. */
+/** The values that the claims must have. Absent fields are not checked. */
 export type Expected = {
   /** A node's id, or "coordinator". */
   readonly audience: string;
   readonly issuer?: string;
-  /** One scope that must be among the claimed ones. */
+  /** A scope that the token must have. */
   readonly scope?: string;
-  /** Seconds since 1970 by the clock that counts; absent where a fresh challenge binds the token to now. */
+  /** The current time in Unix seconds. Absent when a fresh challenge already proves that the token is recent. */
   readonly nowSeconds?: number;
-  /** How much later than `exp` is still accepted: the sum of what tokens lose in rounding and travel. Default 0. */
+  /** How long after `exp` the token is still accepted, to allow for rounding and network delay. Default: 0. */
   readonly leewaySeconds?: number;
   readonly epoch?: Epoch;
   readonly challenge?: string;
@@ -39,7 +40,6 @@ export function checkClaims(claims: Claims, expected: Expected): void {
   }
 }
 
-/** The claimed scopes. */
 export function scopesOf(claims: Claims): readonly string[] {
   return claims.scope.split(" ").filter((scope) => scope !== "");
 }

@@ -1,17 +1,17 @@
-// Key pairs of the cluster's issuer: Ed25519, as JWK texts with a key id. The private half leaves this process only sealed.
+// Creates the Ed25519 key pairs that sign the cluster's tokens, as JWK strings with a key id. The private key leaves
+// this process only in encrypted form (see seal.ts).
 
 import { calculateJwkThumbprint, exportJWK, generateKeyPair, type JWK } from "jose";
 
 export const ALGORITHM = "EdDSA";
 
-/** Both halves as JWK texts; `kid` is the RFC 7638 thumbprint. */
+/** The public and private key as JWK strings. `kid` is the RFC 7638 thumbprint. */
 export type IssuerKeyPair = {
   readonly kid: string;
   readonly publicJwk: string;
   readonly privateJwk: string;
 };
 
-/** A new Ed25519 key pair. */
 export async function createIssuerKey(): Promise<IssuerKeyPair> {
   const pair = await generateKeyPair(ALGORITHM, { crv: "Ed25519", extractable: true });
   const [publicKey, privateKey] = await Promise.all([exportJWK(pair.publicKey), exportJWK(pair.privateKey)]);

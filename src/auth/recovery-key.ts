@@ -1,5 +1,6 @@
-// The recovery key opens the encrypted copies of the coordinator's state that the nodes keep. The nodes do not have it, so root on one node does not become
-// root on the others. People write it down, so it has no letters that look like digits.
+// Creates and parses the recovery key, and uses it to encrypt and decrypt the state backups that nodes keep for the
+// coordinator. Nodes do not have the key, so root on one node cannot become root on the others. Users write the key
+// down, so it has no letters that look like digits.
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
@@ -9,7 +10,7 @@ import type { Random } from "../ports/random.ts";
 /** Crockford's base 32. */
 const ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const IS_KEY = new RegExp(`^[${ALPHABET}]+$`);
-/** 125 bits, in groups of five. */
+/** 25 characters of 5 bits each (125 bits), shown in groups of five. */
 const KEY_LENGTH = 25;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
@@ -23,7 +24,7 @@ function grouped(letters: string): string {
   return (letters.match(/.{5}/g) ?? []).join("-");
 }
 
-/** The key as it was made, from what somebody typed. Throws `invalid_input`. */
+/** Normalises a recovery key that a user typed. Throws `invalid_input` if it is malformed. */
 export function readRecoveryKey(typed: string): string {
   const letters = typed.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
   if (letters.length === KEY_LENGTH && IS_KEY.test(letters)) return grouped(letters);
@@ -32,12 +33,12 @@ export function readRecoveryKey(typed: string): string {
   });
 }
 
-/** Tells keys apart without saying anything about them. */
+/** Returns a short fingerprint that identifies the key without revealing it. */
 export function recoveryKeyId(key: string): string {
   return createHash("sha256").update(`davit recovery key id ${key}`).digest("hex").slice(0, 8);
 }
 
-/** A line with the header, then the encrypted backup. */
+/** Returns a state backup file: one JSON header line, followed by the encrypted backup. */
 export function sealCopy(key: string, header: CopyHeader, backup: Uint8Array): Uint8Array {
   const line = Buffer.from(`${JSON.stringify({ ...header, keyId: recoveryKeyId(key) })}\n`);
   const nonce = randomBytes(NONCE_BYTES);
@@ -46,7 +47,10 @@ export function sealCopy(key: string, header: CopyHeader, backup: Uint8Array): U
   return Buffer.concat([line, nonce, cipher.getAuthTag(), ...sealed]);
 }
 
-/** The backup in a copy. Throws `invalid_input` for another key or a damaged copy, and `not_supported` for a newer format. */
+/**
+ * Decrypts a state backup file. Throws `invalid_input` for a wrong key or a damaged file, and `not_supported` for a
+ * newer format.
+ */
 export function openCopy(typedKey: string, copy: Uint8Array): Uint8Array {
   const key = readRecoveryKey(typedKey);
   const bytes = Buffer.from(copy.buffer, copy.byteOffset, copy.length);
@@ -77,7 +81,7 @@ function readHeader(line: Uint8Array): CopyHeader & { readonly keyId: string } {
     const header = JSON.parse(Buffer.from(line).toString("utf8")) as Partial<CopyHeader> | null;
     if (typeof header?.format === "number") return header as CopyHeader & { readonly keyId: string };
   } catch {
-    // as every other text that is no header
+    // Invalid JSON is reported below, like any other invalid header.
   }
   throw damaged();
 }

@@ -1,11 +1,11 @@
-// What a role may do, as scopes, and whether scopes allow what is asked. Pure.
+// Maps each role to its scopes, and checks whether scopes allow a requested kind of access. Pure.
 
 import type { Role } from "../core/model/records.ts";
 
-/** Kinds of access that the API asks for. */
+/** The kinds of access that API routes require. */
 export type ApiScope = "api:read" | "api:deploy" | "api:admin";
 
-/** The scopes of a role; a deployer may be bound to one stack. */
+/** Returns the scopes of a role. A deployer can be restricted to one stack. */
 export function scopesOfRole(role: Role, stack?: string): readonly string[] {
   switch (role) {
     case "viewer":
@@ -17,13 +17,16 @@ export function scopesOfRole(role: Role, stack?: string): readonly string[] {
   }
 }
 
-/** Whether `scopes` allow access of a kind. For `api:deploy` with a stack, a scope bound to that stack is enough. */
+/**
+ * Whether `scopes` include the required access. For `api:deploy` with a stack, a scope restricted to that stack is
+ * enough.
+ */
 export function isAllowed(scopes: readonly string[], wanted: ApiScope, stack?: string): boolean {
   if (scopes.includes(wanted)) return true;
   return wanted === "api:deploy" && stack !== undefined && scopes.includes(`api:deploy:${stack}`);
 }
 
-/** Whether some stack could be deployed with these scopes: the check before it is known which one is meant. */
+/** Whether these scopes allow deploying at least one stack. Used before the target stack of a request is known. */
 export function mayDeploySomething(scopes: readonly string[]): boolean {
   return scopes.some((scope) => scope === "api:deploy" || scope.startsWith("api:deploy:"));
 }

@@ -1,5 +1,5 @@
-// Sealing of private material for the store: AES-256-GCM with the key of secret.key. A sealed text names its format, so that
-// another can follow; it is bound to nothing but the key. Synchronous.
+// Encrypts ("seals") private data for the store with AES-256-GCM and the key in secret.key. A sealed string starts with
+// a format version, so the format can change later. No associated data is used. Synchronous.
 
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
@@ -9,7 +9,7 @@ const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 export const SEAL_KEY_BYTES = 32;
 
-/** A text that only the key opens: "v1.<base64url of nonce, tag, ciphertext>". */
+/** Encrypts a string. Returns "v1.<base64url of nonce, tag, ciphertext>". */
 export function seal(key: Uint8Array, text: string): string {
   const nonce = randomBytes(NONCE_BYTES);
   const cipher = createCipheriv("aes-256-gcm", key, nonce);
@@ -17,7 +17,7 @@ export function seal(key: Uint8Array, text: string): string {
   return `${FORMAT}.${Buffer.concat([nonce, cipher.getAuthTag(), sealed]).toString("base64url")}`;
 }
 
-/** Opens what `seal` made. Throws `storage_failed` for another key or an altered text. */
+/** Decrypts the result of `seal`. Throws `storage_failed` if the key is wrong or the string was altered. */
 export function unseal(key: Uint8Array, sealed: string): string {
   const [format, body = ""] = sealed.split(".");
   const bytes = Buffer.from(body, "base64url");

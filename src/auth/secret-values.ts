@@ -1,5 +1,5 @@
-// Values of secrets as the store has them: sealed, and named by a digest with the cluster's key. So the same value is known again, and a
-// copy of the database does not help to guess it.
+// Prepares secret values for the store: encrypts each value and derives its id with an HMAC under the cluster's key.
+// The same name and value always get the same id, but a leaked database does not help to guess the value.
 
 import { createHmac } from "node:crypto";
 import { isVariableText, type SecretValue } from "../core/model/secret.ts";
@@ -7,13 +7,13 @@ import { seal } from "./seal.ts";
 
 const PURPOSE = "davit: ids of secrets";
 
-/** Seals the value of a secret of this name. */
+/** Encrypts the value of the named secret. */
 export type SealSecret = (name: string, bytes: Uint8Array) => SecretValue;
 
 export function secretSealer(key: Uint8Array): SealSecret {
   const idKey = createHmac("sha256", key).update(PURPOSE).digest();
   return (name, bytes) => ({
-    // names have no NUL, so no other name and value give the same text
+    // Names cannot contain NUL, so no other pair of name and value gives the same HMAC input.
     id: createHmac("sha256", idKey).update(`${name}\0`).update(bytes).digest("hex"),
     sealed: seal(key, Buffer.from(bytes).toString("base64")),
     isText: isVariableText(bytes),

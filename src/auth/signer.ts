@@ -1,4 +1,5 @@
-// The Signer port on jose: compact JWTs by the newest of the issuer's keys. Keys are read at each use, so rotation needs no restart.
+// Implements the Signer interface with jose: signs compact JWTs with the issuer's newest key. Keys are read on every
+// call, so key rotation needs no restart.
 
 import { importJWK, type JWK, SignJWT } from "jose";
 import { DavitError } from "../core/model/errors.ts";
@@ -11,7 +12,7 @@ export type SigningKey = {
   readonly createdAtMs: number;
 };
 
-/** A signer by the newest of `keys()`; rejects with `unavailable` when there is none. */
+/** Creates a signer that uses the newest of `keys()`. Signing rejects with `unavailable` if there is no key. */
 export function createSigner(keys: () => readonly SigningKey[]): Signer {
   const imported = new Map<string, ReturnType<typeof importJWK>>();
   return {

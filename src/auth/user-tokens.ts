@@ -1,5 +1,5 @@
-// Tokens of users: a signed statement that points (jti) to a record, which is looked up at each use. So a revoked token ends at once,
-// and a token without its record is worth nothing.
+// Issues and checks user tokens. A token is a signed JWT whose `jti` refers to a stored record. The record is read on
+// every use, so revocation takes effect immediately and a token without a record is invalid.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { UserToken } from "../core/model/records.ts";
@@ -9,10 +9,10 @@ import { scopesOfRole } from "./roles.ts";
 
 export const COORDINATOR_AUDIENCE = "coordinator";
 
-/** Tokens whose signature was checked; the claims are judged each time. */
+/** Size limit of the cache of verified signatures. Claims are still checked on every use. */
 const MAX_KNOWN = 1_000;
 
-/** The text of a token for its record; `issuer` is the cluster's id. */
+/** Returns the signed token for a record. `issuer` is the cluster's id. */
 export function issueUserToken(signer: Signer, issuer: string, record: UserToken): Promise<string> {
   return signer.sign({
     iss: issuer,
@@ -32,11 +32,14 @@ export type UserTokenCheck = {
   readonly find: (id: string) => UserToken | undefined;
 };
 
-/** Signatures that were found right, by token: verifying one anew for each request would cost more than the request. Bounded. */
+/**
+ * Authenticates user tokens, with a bounded cache of verified signatures. Verifying the signature on every request
+ * would cost more than the request itself.
+ */
 export class KnownTokens {
   readonly #claims = new Map<string, Claims>();
 
-  /** The record behind a token. Throws `unauthenticated`, with one message whatever the reason. */
+  /** Returns the token's record. Throws `unauthenticated` with the same message for every cause. */
   async check(token: string, { verifier, issuer, nowMs, find }: UserTokenCheck): Promise<UserToken> {
     const claims = this.#claims.get(token) ?? (await verifier.verify(token).catch(() => undefined));
     const record = claims?.jti === undefined ? undefined : find(claims.jti);
@@ -49,13 +52,18 @@ export class KnownTokens {
     return record;
   }
 
-  /** Keys have changed: signatures count only if the keys that made them still do. */
+  /**
+   * Clears the cache. Call it when the signing keys change, because a signature is valid only as long as its key is.
+   */
   forget(): void {
     this.#claims.clear();
   }
 }
 
-/** Why what a token was let in for must end, as the end of a sentence; undefined while it counts. `scopes`: what it had then. */
+/**
+ * Returns why a token is no longer valid, as the end of a sentence ("was revoked"), or undefined if it is still valid.
+ * `scopes` are the scopes it had when it was accepted.
+ */
 export function whyEnded(record: UserToken | undefined, scopes: string, nowMs: number): string | undefined {
   if (record === undefined || record.revokedAtMs !== undefined) return "was revoked";
   if (record.expiresAtMs <= nowMs) return "has expired";
@@ -72,7 +80,7 @@ function isGood(claims: Claims, record: UserToken, issuer: string, nowMs: number
   }
 }
 
-/** The one answer to a token that is missing, forged, expired, revoked or meant for something else. */
+/** The single error for a token that is missing, forged, expired, revoked or meant for another audience. */
 export function refusedToken(): DavitError {
   return new DavitError("unauthenticated", "a valid token is required", {
     wayOut: "an admin creates one with `davit token create`. The socket on the coordinator's own machine needs none",

@@ -1,15 +1,19 @@
-// The Verifier port on jose: whether a token was signed by one of the known public keys. It judges the signature only, with one
-// algorithm; claims are judged in claims.ts. Every refusal is the same `unauthenticated`, whatever the reason was.
+// Implements the Verifier interface with jose: checks that a token was signed by one of the known public keys. It
+// checks only the signature and accepts only one algorithm; claims.ts checks the claims. Every failure throws the same
+// `unauthenticated` error.
 
 import { compactVerify, decodeProtectedHeader, importJWK, type JWK } from "jose";
 import { DavitError } from "../core/model/errors.ts";
 import type { Claims, Verifier } from "../ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 
-/** The longest token that is looked at: ours are under 1 KiB. */
+/** Longer tokens are rejected without parsing. davit's tokens are under 1 KiB. */
 const MAX_TOKEN_LENGTH = 4_096;
 
-/** A verifier by the keys that `publicJwks` gives at each use (JWK texts, Ed25519). A token with a key id is tried with that key only. */
+/**
+ * Creates a verifier that reads its keys (Ed25519 JWK strings) from `publicJwks` on every call. A token with a key id
+ * is checked against that key only.
+ */
 export function createVerifier(publicJwks: () => readonly string[]): Verifier {
   const imported = new Map<string, ReturnType<typeof importJWK>>();
   const keyOf = (text: string): ReturnType<typeof importJWK> => {
@@ -33,7 +37,7 @@ export function createVerifier(publicJwks: () => readonly string[]): Verifier {
   };
 }
 
-/** A key that is no longer known must not stay in memory. */
+/** Removes keys that are no longer known from the cache, so they do not stay in memory. */
 function forgetOthers(imported: Map<string, unknown>, known: readonly string[]): void {
   if (imported.size <= known.length) return;
   for (const text of imported.keys()) if (!known.includes(text)) imported.delete(text);

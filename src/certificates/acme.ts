@@ -1,5 +1,6 @@
-// Certificates from an ACME server (RFC 8555): an account, an order for one name, a proof, a request, the certificate. Every refusal is told in
-// the server's own words, with the name that it is about. The server also says when to renew (RFC 9773).
+// Gets certificates from an ACME server (RFC 8555): registers an account, orders one host name, answers the challenge,
+// sends the CSR and downloads the certificate. Errors quote the server's message and name the host. Also asks the
+// server when to renew (RFC 9773).
 
 import { calculateJwkThumbprint, exportJWK, FlattenedSign, importPKCS8, type JWK } from "jose";
 import { createHash, createPublicKey } from "node:crypto";
@@ -16,20 +17,20 @@ import { renewalIdOf } from "./inspect.ts";
 import { certificateRequest } from "./x509.ts";
 
 const REQUEST_TIMEOUT_MS = 30_000;
-/** Validation by far-away servers takes seconds; an order that hangs is tried again later. */
+/** Timeout for polling an authorization or order. Validation takes seconds; a stuck order is retried later. */
 const PATIENCE_MS = 120_000;
 const LOOK_MS = 1_000;
-/** Where a server does not say for how long its advice is good: as Let's Encrypt. */
+/** How long renewal advice is valid if the server sends no Retry-After. Let's Encrypt uses the same value. */
 const ADVICE_GOOD_FOR_MS = 6 * 3_600_000;
-/** A server may refuse a nonce at any time, and gives a new one with it. */
+/** A server may reject a nonce at any time. The error response contains a new one. */
 const NONCE_TRIES = 4;
 
 export type AcmeSettings = {
   readonly directoryUrl: string;
   readonly email?: string | undefined;
-  /** PEM of what the server's own certificate is signed by, where the world's authorities did not. */
+  /** PEM of the CA that signed the ACME server's TLS certificate, if it is not a public CA. */
   readonly caPem?: string | undefined;
-  /** Proofs are DNS records. */
+  /** Use DNS-01 challenges instead of HTTP-01. */
   readonly byDns: boolean;
 };
 
@@ -51,7 +52,7 @@ type Challenge = { readonly type: string; readonly url: string; readonly token: 
 type Authorization = { readonly status: string; readonly challenges: readonly Challenge[] };
 type Answer = { readonly headers: Headers; readonly text: string };
 
-/** An issuer that speaks to one server. */
+/** Creates a certificate issuer for one ACME server. */
 export function createAcmeIssuer(settings: AcmeSettings, clock: Clock): CertificateIssuer {
   return {
     directoryUrl: settings.directoryUrl,
@@ -61,7 +62,7 @@ export function createAcmeIssuer(settings: AcmeSettings, clock: Clock): Certific
   };
 }
 
-/** What the server says about a certificate's renewal. */
+/** Fetches the server's suggested renewal window for a certificate. Returns undefined if there is none. */
 async function adviceFor(settings: AcmeSettings, clock: Clock, pem: string): Promise<RenewalAdvice | undefined> {
   const id = renewalIdOf(pem);
   if (id === undefined) return undefined;
@@ -82,14 +83,17 @@ function ask({ caPem }: AcmeSettings, url: string, init: RequestInit = {}): Prom
   return fetch(url, { ...init, signal, ...(caPem === undefined ? {} : { tls: { ca: caPem } }) });
 }
 
-/** What a Retry-After says, seconds or a date, as milliseconds from now; undefined when it is not there or makes no sense. */
+/**
+ * Converts a Retry-After header (seconds or a date) to milliseconds from now. Returns undefined if it is missing,
+ * invalid or in the past.
+ */
 export function retryAfterOf(headers: Headers, nowMs: number): number | undefined {
   const text = headers.get("retry-after") ?? "";
   const ms = /^\d{1,9}$/.test(text) ? Number(text) * 1_000 : Date.parse(text) - nowMs;
   return ms > 0 ? ms : undefined;
 }
 
-/** One certificate's way through the server. */
+/** Runs the ACME protocol for one certificate. */
 class Exchange {
   readonly #settings: AcmeSettings;
   readonly #clock: Clock;
@@ -130,12 +134,15 @@ class Exchange {
       const { newNonce, newAccount, newOrder } = directory;
       if ([newNonce, newAccount, newOrder].every((url) => typeof url === "string")) return directory as Directory;
     } catch {
-      // what is no JSON is no directory either
+      // invalid JSON gets the same error as an invalid directory, below
     }
     throw this.#failure(`${directoryUrl} is not the directory of an ACME server`);
   }
 
-  /** A server may not know what is to be replaced, or have replaced it: then the order is one for a new certificate. */
+  /**
+   * Creates the order. The server may not recognise the certificate to replace, or may have replaced it already. In
+   * that case this orders a new certificate without `replaces`.
+   */
   async #order(directory: Directory, host: string): Promise<Answer> {
     const wanted = { identifiers: [{ type: "dns", value: host }] };
     const { replaces } = this.#request;
@@ -149,7 +156,10 @@ class Exchange {
     }
   }
 
-  /** The first request in an account's name: the server may have forgotten it. */
+  /**
+   * Posts the order, registering the account first if needed. This is the first request that uses the account, so it
+   * also registers again if the server no longer has it.
+   */
   async #orderAs(directory: Directory, wanted: object): Promise<Answer> {
     const isKnown = this.#accountUrl !== undefined;
     if (!isKnown) await this.#register(directory);
@@ -198,7 +208,7 @@ class Exchange {
   }
 
   async #proof({ token }: Challenge): Promise<Proof> {
-    // RFC 8555, section 8.1; every node's proxy reads it as part of a line
+    // Validate the token (RFC 8555, section 8.1), because every node's proxy reads it as part of a line.
     if (!/^[\w-]{1,512}$/.test(token)) throw this.#failure("its challenge has a token that is not base64url");
     const answer = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
     if (!this.#settings.byDns) return { kind: "http", token, answer };
@@ -218,13 +228,13 @@ class Exchange {
     }
   }
 
-  /** As long as the server wants, but not beyond the end. */
+  /** Sleeps for the server's Retry-After, but not past the deadline. */
   async #pause({ headers }: Answer, endMs: number): Promise<void> {
     const wantedMs = Math.max(retryAfterOf(headers, this.#clock.nowMs()) ?? 0, LOOK_MS);
     await this.#clock.sleep(Math.min(wantedMs, Math.max(endMs - this.#clock.bootMs(), LOOK_MS)));
   }
 
-  /** Signed with the account's key; without a payload it asks only. */
+  /** Sends a POST signed with the account key. Without a payload it only reads the resource (POST-as-GET). */
   async #post(url: string, payload?: unknown): Promise<Answer> {
     for (let tries = 1; ; tries++) {
       const nonce = this.#nonce ?? (await this.#newNonce());
@@ -277,7 +287,7 @@ class Exchange {
   }
 }
 
-/** An answer with a problem document (RFC 7807). */
+/** An error response with a problem document (RFC 7807). */
 class Refused extends IssueRefused {
   readonly problem: Problem;
 
@@ -295,7 +305,7 @@ function problemIn(text: string, status: number): Problem {
   }
 }
 
-/** "DNS problem: NXDOMAIN looking up A for shop.example.com (dns)". */
+/** Formats a problem document, for example "DNS problem: NXDOMAIN looking up A for shop.example.com (dns)". */
 function told(problem: Problem | undefined, status: string): string {
   if (problem === undefined) return `the proof is ${status}`;
   const kind = problem.type?.replace("urn:ietf:params:acme:error:", "");

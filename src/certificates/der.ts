@@ -1,6 +1,6 @@
-// The little of DER (ITU-T X.690) that certificates and requests for them are made of. Pure.
+// Encodes the subset of DER (ITU-T X.690) that certificates and certificate requests need. Pure.
 
-/** One value: its tag, the length of its content, its content. */
+/** Encodes one value as tag, length and content. */
 export function der(tag: number, ...content: readonly Uint8Array[]): Uint8Array {
   const body = Buffer.concat(content);
   if (body.length < 0x80) return Buffer.concat([Buffer.from([tag, body.length]), body]);
@@ -12,12 +12,12 @@ export function sequence(...items: readonly Uint8Array[]): Uint8Array {
   return der(0x30, ...items);
 }
 
-/** `[number]`, constructed. */
+/** Encodes a constructed, context-specific tag: `[number]` in ASN.1. */
 export function tagged(number: number, ...items: readonly Uint8Array[]): Uint8Array {
   return der(0xa0 | number, ...items);
 }
 
-/** "1.2.840.10045.4.3.2". */
+/** Encodes an object identifier such as "1.2.840.10045.4.3.2". */
 export function oid(text: string): Uint8Array {
   const [first = 0, second = 0, ...rest] = text.split(".").map(Number);
   const bytes = [first * 40 + second];
@@ -29,7 +29,7 @@ export function oid(text: string): Uint8Array {
   return der(0x06, Buffer.from(bytes));
 }
 
-/** A whole number of any size, as big-endian bytes, not negative. */
+/** Encodes a non-negative integer of any size, given as big-endian bytes. */
 export function integer(bytes: Uint8Array): Uint8Array {
   const start = bytes.findIndex((byte) => byte !== 0);
   const trimmed = start === -1 ? Buffer.from([0]) : Buffer.from(bytes.subarray(start));
@@ -52,14 +52,14 @@ export function truth(): Uint8Array {
   return der(0x01, Buffer.from([0xff]));
 }
 
-/** Milliseconds since 1970 as RFC 5280 wants them: two digits of the year until 2049. */
+/** Encodes milliseconds since 1970 as RFC 5280 requires: UTCTime (two-digit year) until 2049, then GeneralizedTime. */
 export function time(ms: number): Uint8Array {
   const text = new Date(ms).toISOString().replace(/[-:T]|\.\d{3}/g, "");
   const isLate = Number(text.slice(0, 4)) >= 2050;
   return isLate ? der(0x18, Buffer.from(text)) : der(0x17, Buffer.from(text.slice(2)));
 }
 
-/** Lines of 64 characters between the marks of PEM. */
+/** Encodes bytes as PEM: base64 in lines of 64 characters between the BEGIN and END lines. */
 export function pem(label: string, bytes: Uint8Array): string {
   const lines =
     Buffer.from(bytes)

@@ -1,13 +1,13 @@
-// The user's own program that puts records into the DNS, where names are proved by it.
+// Runs the user's hook program that creates and removes DNS records for DNS-01 challenges.
 
 import { spawn } from "node:child_process";
 import { DavitError } from "../core/model/errors.ts";
 import type { DnsHook } from "../ports/certificate-issuer.ts";
 
-/** Records may take a while to be everywhere: the hook waits for that itself. */
+/** The timeout is long because the hook itself waits for the records to propagate. */
 const HOOK_TIMEOUT_MS = 300_000;
 
-/** Runs the user's program: PROGRAM present|cleanup NAME VALUE. One that has not ended after `timeoutMs` is killed. */
+/** Returns a hook that runs `PROGRAM present|cleanup NAME VALUE` and kills it after `timeoutMs`. */
 export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): DnsHook {
   return (action, name, value) =>
     new Promise((resolve, reject) => {
@@ -20,7 +20,7 @@ export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): Dns
         reject(new DavitError("unavailable", `prove ${name} by DNS: ${dnsHook} ${action}: ${reason}`));
       const timer = setTimeout(() => {
         child.kill("SIGKILL");
-        // a program that it started may live on and keep these open: who waits for their end waits for it
+        // A child process of the hook may survive and keep these pipes open, so close them instead of waiting for it.
         child.stdout.destroy();
         child.stderr.destroy();
         fail(`no end within ${timeoutMs / 1_000} s: ${said.trim()}`);

@@ -1,14 +1,15 @@
-// What a certificate of a user's own is: whether key, chain, names and time fit together, in words, before anything is stored.
+// Validates a user's own certificate before it is stored: checks its key, chain, host names and expiry, and reports
+// each problem in a clear message.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
 import { hostProblem } from "../core/model/ingress.ts";
 
-/** What the nodes' proxies read in one piece, with room for what stands around it. */
+/** Maximum size of the PEM. The nodes' proxies read it in one piece, together with some surrounding text. */
 const MAX_PEM = 14_000;
 
 export type Inspected = {
-  /** Certificate, chain, key, in the order in which proxies want them. */
+  /** Certificate, chain and key, in the order that the proxies require. */
   readonly pem: string;
   readonly hosts: readonly string[];
   readonly issuer: string;
@@ -16,7 +17,10 @@ export type Inspected = {
   readonly notAfterMs: number;
 };
 
-/** Throws `invalid_input` with every fault. `certificates`: PEM of the certificate and its chain in any order; `key`: PEM of its key. */
+/**
+ * Validates a certificate, or throws `invalid_input` with all problems. `certificates` is the PEM of the certificate
+ * and its chain, in any order. `key` is the PEM of its private key.
+ */
 export function inspectCertificate(name: string, certificates: string, key: string, nowMs: number): Inspected {
   const faults: ErrorDetail[] = [];
   const privateKey = readKey(key, faults);
@@ -55,15 +59,21 @@ export function inspectCertificate(name: string, certificates: string, key: stri
   return { pem, hosts, ...described(leaf) };
 }
 
-/** Issuer and time of the first certificate in a PEM. */
+/** Returns the issuer and validity period of the first certificate in a PEM. */
 export function describePem(pem: string): Pick<Inspected, "issuer" | "notBeforeMs" | "notAfterMs"> {
   return described(new X509Certificate(pem));
 }
 
-/** The authority key identifier: OID 2.5.29.35, then an octet string with a sequence whose first element is the key's own. */
+/**
+ * Start of the authority key identifier extension: OID 2.5.29.35, then an octet string. The string holds a sequence
+ * whose first element is the key id.
+ */
 const AUTHORITY_KEY_ID = Buffer.from([0x06, 0x03, 0x55, 0x1d, 0x23, 0x04]);
 
-/** What an ACME server knows the first certificate in a PEM by (RFC 9773, 4.1); undefined when it names no authority's key. */
+/**
+ * Returns the ACME renewal id (RFC 9773, 4.1) of the first certificate in a PEM, or undefined if it has no authority
+ * key identifier.
+ */
 export function renewalIdOf(pem: string): string | undefined {
   const { raw, serialNumber } = new X509Certificate(pem);
   const at = raw.indexOf(AUTHORITY_KEY_ID) + AUTHORITY_KEY_ID.length;
@@ -72,7 +82,10 @@ export function renewalIdOf(pem: string): string | undefined {
   return renewalId(raw.subarray(at + 5, at + 5 + length), serialNumber);
 }
 
-/** From the authority's key identifier and the serial number, in hex, as DER writes it: without a sign. */
+/**
+ * Builds a renewal id from the authority key identifier and the serial number in hex. The serial number is encoded as a
+ * non-negative DER integer.
+ */
 export function renewalId(keyId: Uint8Array, serialNumber: string): string {
   const digits = serialNumber.replace(/^0+(?=.)/, "");
   const even = digits.length % 2 === 0 ? digits : `0${digits}`;
@@ -85,7 +98,7 @@ function described(certificate: X509Certificate): Pick<Inspected, "issuer" | "no
   return { issuer, notBeforeMs: Date.parse(certificate.validFrom), notAfterMs: Date.parse(certificate.validTo) };
 }
 
-/** Newer certificates have their names elsewhere, and no subject at all. */
+/** Returns a name for messages. Newer certificates have no subject, so this falls back to the alternative names. */
 function subjectOf(certificate: X509Certificate): string {
   const subject: string | undefined = certificate.subject;
   return subject === undefined || subject === ""
@@ -122,7 +135,7 @@ function readCertificates(text: string, faults: ErrorDetail[]): readonly X509Cer
   });
 }
 
-/** DNS names that a route can have; others are of no use here. */
+/** Returns the certificate's DNS names that are valid as the host of a route. */
 function namesOf(certificate: X509Certificate): readonly string[] {
   const names = (certificate.subjectAltName ?? "").split(/,\s*/).filter((name) => name.startsWith("DNS:"));
   return [...new Set(names.map((name) => name.slice(4).toLowerCase()))]
@@ -130,7 +143,7 @@ function namesOf(certificate: X509Certificate): readonly string[] {
     .sort();
 }
 
-/** From the leaf upwards, as far as signers are there. */
+/** Builds the chain upwards from the leaf, until no certificate in `all` is the next signer. */
 function chainOf(leaf: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] {
   const chain: X509Certificate[] = [];
   let last = leaf;

@@ -1,4 +1,5 @@
-// Requests for certificates (RFC 2986) and the certificates of the cluster's own authority (RFC 5280), with keys on P-256.
+// Creates certificate signing requests (RFC 2986) and the certificates of the cluster's own CA (RFC 5280). All keys use
+// the curve P-256.
 
 import {
   createPrivateKey,
@@ -22,16 +23,16 @@ const EXTENSION = {
 } as const;
 const SERVER_AUTH = "1.3.6.1.5.5.7.3.1";
 const EXTENSION_REQUEST = "1.2.840.113549.1.9.14";
-/** A clock that is a little behind must not refuse a new certificate. */
+/** New certificates are backdated, so that a client whose clock is slightly behind accepts them. */
 const SLACK_MS = 3_600_000;
 
-/** PKCS #8 PEM of a new key on P-256. */
+/** Generates a P-256 key and returns it as PKCS #8 PEM. */
 export function newKey(): string {
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   return privateKey.export({ format: "pem", type: "pkcs8" });
 }
 
-/** DER of a request for names, signed with their key. */
+/** Returns a DER certificate signing request for the hosts, signed with the certificate's key. */
 export function certificateRequest(hosts: readonly string[], keyPem: string): Uint8Array {
   const extensions = sequence(alternativeNames(hosts, false));
   const attributes = tagged(0, sequence(oid(EXTENSION_REQUEST), der(0x31, extensions)));
@@ -39,19 +40,19 @@ export function certificateRequest(hosts: readonly string[], keyPem: string): Ui
   return signed(info, keyPem);
 }
 
-/** A certificate that signs others, by itself, for so many milliseconds. PEM. */
+/** Creates a self-signed CA certificate that is valid for `lifetimeMs`. Returns PEM. */
 export function newAuthority(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string {
   const subject = named(name);
   const extensions = [
     extension(EXTENSION.basicConstraints, true, sequence(truth(), integer(Buffer.from([0])))),
-    // certificate signing, list signing
+    // keyCertSign and cRLSign
     extension(EXTENSION.keyUsage, true, der(0x03, Buffer.from([1, 0x06]))),
     extension(EXTENSION.subjectKeyId, false, octetString(keyId(keyPem))),
   ];
   return issue({ issuer: subject, issuerKey: keyPem, subject, keyPem, extensions, nowMs, lifetimeMs });
 }
 
-/** A certificate for names, signed by an authority of ours. PEM. */
+/** Creates a server certificate for the hosts, signed by davit's own CA. Returns PEM. */
 export function newCertificate(input: {
   readonly hosts: readonly string[];
   readonly keyPem: string;
@@ -62,7 +63,7 @@ export function newCertificate(input: {
   const { hosts, keyPem, authority, nowMs, lifetimeMs } = input;
   const extensions = [
     extension(EXTENSION.basicConstraints, true, sequence()),
-    // digital signature
+    // digitalSignature
     extension(EXTENSION.keyUsage, true, der(0x03, Buffer.from([7, 0x80]))),
     extension(EXTENSION.extendedKeyUsage, false, sequence(oid(SERVER_AUTH))),
     alternativeNames(hosts, true),
@@ -112,7 +113,7 @@ function publicKeyOf(keyPem: string): Uint8Array {
   return createPublicKey(createPrivateKey(keyPem)).export({ format: "der", type: "spki" });
 }
 
-/** The point on the curve, cut to twenty bytes: any stable value will do (RFC 7093). */
+/** Uses 20 bytes of the public key's curve point as the key id. Any stable value is allowed (RFC 7093). */
 function keyId(keyPem: string): Uint8Array {
   return publicKeyOf(keyPem).subarray(-64, -44);
 }
@@ -125,7 +126,7 @@ function extension(id: string, isCritical: boolean, value: Uint8Array): Uint8Arr
   return sequence(oid(id), ...(isCritical ? [truth()] : []), octetString(value));
 }
 
-/** Critical where there is no other name, as RFC 5280 wants it. */
+/** Builds the subjectAltName extension. RFC 5280 requires it to be critical if the subject is empty. */
 function alternativeNames(hosts: readonly string[], isCritical: boolean): Uint8Array {
   return extension(
     EXTENSION.alternativeNames,

@@ -1,4 +1,4 @@
-// The tree of commands, and the errors for unknown commands and wrong arguments.
+// Builds the tree of CLI commands, and sets how errors for unknown commands and invalid arguments are printed.
 
 import { type Application, buildApplication, buildRouteMap, text_en, version as versionFlag } from "@stricli/core";
 import packageJson from "../../package.json" with { type: "json" };
@@ -40,7 +40,7 @@ export type AppOptions = {
   readonly withStack: boolean;
   /** Print errors as JSON. */
   readonly asJson: boolean;
-  /** The command, for errors that repeat a part of it. */
+  /** The command line arguments, for error messages that quote them. */
   readonly words?: readonly string[];
 };
 

@@ -1,4 +1,5 @@
-// Reads what must be known before the command is parsed: --host, --json for errors, `help`, and where davit's own flags end in `service exec`. Pure.
+// Preprocesses the command line before the parser runs: extracts --host, detects --json (for error output), rewrites
+// `help`, and marks where davit's own flags end in `service exec`. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
@@ -31,7 +32,10 @@ function ownWords(argv: readonly string[]): readonly string[] {
   return end === -1 ? argv : argv.slice(0, end);
 }
 
-/** --host can be anywhere before `--`, but after `function deploy` it is that command's own flag. Throws `invalid_input` if it has no value. */
+/**
+ * Removes --host and its value from the arguments. It can be anywhere before `--`, but after `function deploy` it is
+ * that command's own flag. Throws `invalid_input` if it has no value.
+ */
 export function takeHost(argv: readonly string[]): {
   readonly host: string | undefined;
   readonly rest: readonly string[];
@@ -47,7 +51,10 @@ export function takeHost(argv: readonly string[]): {
   return { host, rest: [...argv.slice(0, at), ...argv.slice(at + (isInline ? 1 : 2))] };
 }
 
-/** In `service exec -it web ls -la`, the flags after the service belong to the command. Inserts `--` before them. */
+/**
+ * In `service exec -it web ls -la`, the arguments after the service name are the command to run in the container.
+ * Inserts `--` before them.
+ */
 function escapeExec(argv: readonly string[]): readonly string[] {
   let at = 0;
   while (argv[at]?.startsWith("--host") === true) at += argv[at] === "--host" ? 2 : 1;

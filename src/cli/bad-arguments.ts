@@ -1,4 +1,4 @@
-// Errors for arguments that the parser refuses, in davit's words. Pure.
+// Converts errors of the argument parser (stricli) to davit errors with a clear message and a hint. Pure.
 
 import {
   AliasNotFoundError,
@@ -13,7 +13,10 @@ import {
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { nearest } from "../core/model/nearest.ts";
 
-/** Turns an error of the parser into one with a hint. Errors of davit's own parsers stay as they are. `words`: the whole command. */
+/**
+ * Converts a parser error to a `DavitError` with a hint. Errors thrown by davit's own value parsers are returned
+ * unchanged. `args` is the whole command line.
+ */
 export function badArguments(error: unknown, words: readonly string[]): DavitError {
   if (error instanceof ArgumentParseError && error.exception instanceof DavitError) return error.exception;
   return new DavitError("invalid_input", messageOf(error, words), { wayOut: hintFor(error, words) });
@@ -44,17 +47,17 @@ function messageOf(error: unknown, words: readonly string[]): string {
   return `invalid arguments: ${reasonOf(error)}`;
 }
 
-/** Of several arguments in one placeholder, such as "SERVICE COMMAND", those that were not given. */
+/** Returns the missing arguments of a placeholder that names several, such as "SERVICE COMMAND". */
 function missingOf({ placeholder, limit: [, given] = [0, 0] }: UnsatisfiedPositionalError): string {
   return placeholder.split(" ").slice(given).join(" ") || placeholder;
 }
 
-/** A flag as it is typed: "--dry-run" for `dryRun`. */
+/** Returns a flag as the user types it: "--dry-run" for `dryRun`. */
 export function flagName(name: string): string {
   return `--${name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
-/** "a, b or c". */
+/** Formats choices as "a, b or c". */
 export function either(choices: readonly string[]): string {
   return choices.length < 2 ? choices.join("") : `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`;
 }

@@ -1,4 +1,5 @@
-// davit certificate: certificates for the host names of ingress routes, and the cluster's own CA.
+// Defines the `davit certificate` commands, which manage TLS certificates for the host names of ingress routes and
+// print the cluster's internal CA certificate.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";

@@ -1,4 +1,5 @@
-// Reads files for the Compose loader: regular files up to a maximum size. Anything else at a path is reported as a result, not as an error.
+// Reads files from disk for the Compose loader. Only regular files up to a maximum size are read; other cases
+// (directory, missing, too large, unreadable) are returned as results, not thrown.
 
 import { createHash } from "node:crypto";
 import { closeSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
@@ -10,7 +11,7 @@ import { readFolder } from "./read-folder.ts";
 
 const ANYONE_RUNS = 0o111;
 
-/** Reads an absolute path and follows links. Never blocks on a pipe or device. */
+/** Reads the file at an absolute path, following symlinks. Never blocks on a pipe or device. */
 export function readDiskFile(path: string): FileContent {
   const folder: FileContent = { kind: "directory", contents: () => readFolder(path) };
   let file: number | undefined;
@@ -24,7 +25,7 @@ export function readDiskFile(path: string): FileContent {
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return { kind: "missing" };
-    // such as the directory of a database: its content may not be needed
+    // An unreadable directory, such as a database's data directory, is not an error yet: its content may not be needed.
     if (code === "EISDIR" || (code === "EACCES" && isFolder(path))) return folder;
     return { kind: "failed", reason: code === "EACCES" ? "permission denied" : reasonOf(error) };
   } finally {
@@ -40,7 +41,7 @@ function isFolder(path: string): boolean {
   }
 }
 
-/** Lower-case hex of SHA-256. */
+/** Returns the SHA-256 hash in lower-case hex. */
 export function hashBytes(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }

@@ -1,5 +1,5 @@
-// Finds and reads the Compose files of a command: those given with -f, or the default names in this directory with their override file. Reports all
-// problems together.
+// Finds and loads the Compose files of a command: the files given with -f, or else the default file in the current
+// directory and its override file. Reports all problems together.
 
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -83,10 +83,13 @@ export type ComposeResult = {
   readonly secrets: readonly SecretSource[];
 };
 
-/** Asks the coordinator which directories have a volume already. */
+/** Asks the coordinator which directories already have a volume. */
 type FindVolumes = () => Promise<HasVolume>;
 
-/** Throws `invalid_input` with all problems; warnings go to standard error. Without `findVolumes`, no directory has a volume yet. */
+/**
+ * Loads the Compose files and prints warnings to standard error. Throws `invalid_input` with all problems. Without
+ * `findVolumes`, assumes that no directory has a volume yet.
+ */
 export async function readCompose(
   context: CliContext,
   flags: ComposeFlags,
@@ -145,13 +148,17 @@ export async function loadCompose(
   };
   const bundles = new Map<string, Bundled>();
   let loaded = await loadWithBundles(context, input, bundles);
-  // the size of a directory matters only for a new volume, so a problem with it is ignored if the volume exists
+  // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
+  // its volume already exists.
   if (findVolumes !== undefined && loaded.problems.some(({ folder }) => folder !== undefined))
     loaded = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
   return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
 }
 
-/** The loader cannot wait for the bundler, so a first pass finds the files of functions. Their bundles are added to `bundles`. */
+/**
+ * Loads the stack and bundles its functions. The loader is synchronous and cannot await the bundler, so a first pass
+ * only collects the functions' source files. Their bundles are added to `bundles`.
+ */
 export async function loadWithBundles(
   { cwd }: CliContext,
   input: LoadInput,
@@ -216,7 +223,10 @@ export function shellOf({ env }: CliContext): Variables {
   return { values, origins: Object.fromEntries(Object.keys(values).map((name) => [name, "the shell"])) };
 }
 
-/** Variables of the shell override those of files, and later files override earlier ones. */
+/**
+ * Merges the shell's variables with those of the env files. The shell overrides the files, and later files override
+ * earlier ones.
+ */
 function withEnvFiles(
   context: CliContext,
   shell: Variables,

@@ -1,4 +1,5 @@
-// Finds the coordinator for a command: from --host, DAVIT_HOST, or the default socket. An address is a path, ssh://… or http(s)://….
+// Finds the coordinator's address (from --host, DAVIT_HOST or the default socket) and creates a client for it. An
+// address is a socket path, ssh://… or http(s)://….
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { homedir } from "node:os";
@@ -47,7 +48,7 @@ function usualSocket(env: Environment): string {
   return !existsSync(own) && existsSync(dirname(INSTALLED_SOCKET)) ? INSTALLED_SOCKET : own;
 }
 
-/** Creates a client, which connects at the first request. */
+/** Creates a client, which connects on its first request. */
 export async function connectTo(where: Where, env: Environment): Promise<DavitClient> {
   const { createClient } = await import("../client/client.ts");
   return createClient(await targetOf(where, env), { userAgent: `davit/${packageJson.version}` });
@@ -116,7 +117,10 @@ async function sshDialer(where: Extract<Where, { kind: "ssh" }>, env: Environmen
   };
 }
 
-/** The user's own known_hosts decides which host keys are accepted here, so the hint says how to add one. */
+/**
+ * Adds a hint to an unknown host key error. The CLI checks host keys against the user's own known_hosts, so the hint
+ * explains how to add the key there.
+ */
 export function withSshHint(error: unknown, target: string): unknown {
   if (!(error instanceof DavitError) || error.kind !== "host_key_unknown") return error;
   return new DavitError(error.code, error.message, {

@@ -1,4 +1,5 @@
-// The context of all commands: streams, environment, time, and the client of the coordinator. Commands use nothing else of the process.
+// Defines the context that every command receives (streams, environment, clock, coordinator client), and helpers for
+// output and prompts. Commands access the process only through this context.
 
 import type { Command, CommandContext } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
@@ -13,22 +14,25 @@ export type Commands = Readonly<Record<string, Command<CliContext>>>;
 
 export type StreamName = "stdout" | "stderr";
 
-/** Standard input and output for a command in a container: bytes, single keys, and the size of the window. */
+/**
+ * Raw access to standard input and output, for running a command in a container: bytes, single key presses and the
+ * window size.
+ */
 export interface Terminal {
   /** True if standard input and output are both a terminal. */
   readonly isInteractive: boolean;
   size(): { readonly columns: number; readonly rows: number };
   onResize(resized: () => void): () => void;
-  /** Passes on every key, also Ctrl-C, until the result is called. */
+  /** Enables raw mode, which passes on every key, including Ctrl-C. Returns a function that disables it. */
   setRaw(): () => void;
-  /** Reads standard input until the result is called. */
+  /** Starts reading standard input. Returns a function that stops reading. */
   onInput(receive: (bytes: Uint8Array) => void, ended: () => void): () => void;
   /** Writes output of a container unchanged. */
   write(stream: StreamName, bytes: Uint8Array): void;
 }
 
 export interface CliContext extends CommandContext {
-  /** run.ts removes escape sequences from what is written here. */
+  /** run.ts strips escape sequences from text written to these streams. */
   readonly process: CommandContext["process"] & {
     readonly stdout: { write(text: string): void };
     readonly stderr: { write(text: string): void };
@@ -38,33 +42,38 @@ export interface CliContext extends CommandContext {
   readonly cwd: string;
   /** True if standard error is a terminal, so that progress can update lines in place. */
   readonly isTerminal: boolean;
-  /** Which streams show colours. */
+  /** Whether each stream supports colours. */
   readonly hasColor: Readonly<Record<StreamName, boolean>>;
-  /** True if the user can be asked. */
+  /** True if the user can be prompted. */
   readonly canAsk: boolean;
   readonly terminal: Terminal;
   readonly nowMs: () => number;
-  /** Calculates when schedules start, loaded at the first use. */
+  /** Returns the function that calculates the next run time of a schedule. It is loaded on first use. */
   readonly calendar: () => Promise<NextTick>;
-  /** Calls `run` once after the delay. The result cancels it. */
+  /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly after: (delayMs: number, run: () => void) => () => void;
-  /** The coordinator's client, created at the first use. */
+  /** Returns the client for the coordinator, created on first use. */
   readonly client: () => Promise<DavitClient>;
   /** True if the coordinator runs on this machine, so that it can use this user's ssh-agent. */
   readonly isLocal: boolean;
-  /** Commands as root on the coordinator's machine; undefined if only its HTTP API can be reached. */
+  /**
+   * Returns a way to run commands as root on the coordinator's machine, or undefined if only its HTTP API is reachable.
+   */
   readonly coordinatorHost: (sudoPassword?: string) => Promise<CoordinatorHost | undefined>;
-  /** Starts this machine's coordinator data from a backup. */
+  /** Returns the restorer, which creates this machine's coordinator data from a backup. */
   readonly restorer: () => Promise<Restorer>;
-  /** Asks in the terminal. Undefined if there is none, or if the user ends the input. `hidden` does not show what is typed. */
+  /**
+   * Prompts in the terminal. Returns undefined if there is no terminal or the user closes the input. With `hidden`, the
+   * input is not echoed.
+   */
   readonly ask: (question: string, options?: { readonly hidden?: boolean }) => Promise<string | undefined>;
-  /** Writes bytes to standard output and waits until they are through; undefined where that is a terminal. */
+  /** Writes bytes to standard output and waits until they are flushed. Undefined if standard output is a terminal. */
   readonly pipeOut: ((bytes: Uint8Array) => Promise<void>) | undefined;
-  /** Standard input as it comes; undefined where that is a terminal. */
+  /** Streams standard input. Undefined if standard input is a terminal. */
   readonly pipeIn: (() => AsyncIterable<Uint8Array>) | undefined;
-  /** All of standard input as text. */
+  /** Reads all of standard input as text. */
   readonly readStdin: () => Promise<string>;
-  /** Calls back on Ctrl-C instead of ending the process, until the result is called. */
+  /** Calls the listener on Ctrl-C instead of exiting. Returns a function that removes the listener. */
   readonly onInterrupt: (interrupted: () => void) => () => void;
 }
 
@@ -83,13 +92,15 @@ export function sayJson(context: CliContext, value: unknown): void {
   say(context, jsonText(value, 2));
 }
 
-/** Asks a question; only a clear yes counts as agreement. */
+/** Asks a yes/no question. Returns true only for "y" or "yes". */
 export async function agrees(context: CliContext, question: string): Promise<boolean> {
   const answer = await context.ask(`${question} [y/N] `);
   return /^y(es)?$/i.test(answer?.trim() ?? "");
 }
 
-/** Like `agrees`, for what may not happen unasked: without a terminal it fails and names the way out. */
+/**
+ * Like `askYesNo`, for actions that require confirmation: without a terminal it throws an error with the given hint.
+ */
 export async function isConfirmed(context: CliContext, question: string, wayOut: string): Promise<boolean> {
   if (!context.canAsk)
     throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { wayOut });

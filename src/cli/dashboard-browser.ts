@@ -1,5 +1,6 @@
-// Opens the dashboard's link in the user's browser. Every user of a machine can read the arguments of programs, so the browser gets the path of
-// a private file that leads to the link. It is in the home directory, because browsers in a sandbox see neither /tmp nor hidden folders.
+// Opens the dashboard's login link in the user's browser. All users of a machine can read process arguments, so the
+// browser gets the path of a private file that redirects to the link. The file is in the home directory, because
+// sandboxed browsers can read neither /tmp nor hidden folders.
 
 import { spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
@@ -8,7 +9,7 @@ import { join } from "node:path";
 import { reasonOf } from "../core/model/errors.ts";
 import { type CliContext, note } from "./context.ts";
 
-/** Says so if it cannot. The result removes the file. */
+/** Prints a message if no browser can be started. Returns a function that removes the redirect file. */
 export function openBrowser(context: CliContext, link: string): (() => void) | undefined {
   const { env } = context;
   const { port } = new URL(link);

@@ -1,5 +1,5 @@
-// Plans and deploys a Compose file from the dashboard. People paste files of strangers there, so the loader sees only what came with the file:
-// no file or variable of this machine, and no program is run for a secret or a build.
+// Plans and deploys a Compose file uploaded in the dashboard. Users may paste untrusted files there, so the loader sees
+// only the upload: it reads no file or variable of this machine, and runs no program for a secret or a build.
 
 import { renderWarnings } from "../compose/diagnostics.ts";
 import { type Loaded, loadStack } from "../compose/load.ts";
@@ -16,13 +16,16 @@ import type { CliContext } from "./context.ts";
 import { atLines } from "./stack/at-lines.ts";
 import { readSecrets } from "./stack/secrets.ts";
 
-/** Where the uploaded files seem to be. */
+/** The virtual directory that contains the uploaded files. */
 const DIRECTORY = "/upload";
 const NOT_UPLOADED =
   "the dashboard reads nothing on this machine. Add it under 'More files', or use davit deploy for folders";
 const RUNS_A_PROGRAM = "needs a program on this machine, and the dashboard runs none: use davit deploy";
 
-/** The plan; carried out if the upload is confirmed and the stack is still as it was. */
+/**
+ * Returns the deploy plan, or applies it if the upload is confirmed. Throws if the stack has changed since the
+ * confirmed plan was made.
+ */
 export async function deployUpload(context: CliContext, upload: Upload): Promise<DeployView> {
   const { stack, merged, builds = [], secrets = [], problems, warnings } = await load(context, upload);
   if (stack === undefined || merged === undefined) throw refusal(problems);
@@ -63,7 +66,7 @@ async function load(context: CliContext, { name, compose, variables, files }: Up
     variables: { values, origins: Object.fromEntries(Object.keys(values).map((key) => [key, ".env"])) },
     profiles: (values["COMPOSE_PROFILES"] ?? "").split(",").filter((profile) => profile !== ""),
     read: readerOf(variables === "" ? files : [dotEnv, ...files]),
-    // the bundler would follow imports to files of this machine
+    // Bundling is refused, because the bundler would follow imports to files of this machine.
     bundle: () => ({ files: new Map(), problems: [{ message: RUNS_A_PROGRAM }], warnings: [] }),
     hash: hashBytes,
     nextTick: await context.calendar(),
@@ -78,14 +81,16 @@ async function load(context: CliContext, { name, compose, variables, files }: Up
   return { ...loaded, warnings: [...warnings.map(inVariables), ...loaded.warnings] };
 }
 
-/** What was not uploaded is an error, not missing: a missing folder would become an empty volume. */
+/**
+ * A path that was not uploaded is reported as an error, not as missing: a missing folder would become an empty volume.
+ */
 function readerOf(files: Upload["files"]): ReadFile {
   return (path) => {
     const file = files.find(({ name }) => path === `${DIRECTORY}/${name}`);
     if (file === undefined) return { kind: "failed", reason: NOT_UPLOADED };
     const bytes = Buffer.from(file.data, "base64");
     if (bytes.length > MAX_FILE_BYTES) return { kind: "large", size: bytes.length };
-    // browsers do not tell the mode of a file
+    // Browsers do not report file modes, so a file with a shebang counts as executable.
     return { kind: "file", bytes, isExecutable: bytes.toString("latin1", 0, 2) === "#!" };
   };
 }

@@ -1,4 +1,4 @@
-// davit dashboard: serves the dashboard on this machine until Ctrl-C.
+// Defines `davit dashboard`, which serves the dashboard on this machine until Ctrl-C.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
@@ -26,7 +26,7 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
   },
   async func({ port = 0, noOpen }) {
     const client = await this.client();
-    // a wrong address or token is reported here, not in the browser
+    // Make one request first, so that a wrong address or token is reported here and not in the browser.
     await client("GET /v1/version");
     const [{ serveDashboard }, { loadAssets }, { deployUpload }, { openBrowser }] = await Promise.all([
       import("../dashboard/server.ts"),

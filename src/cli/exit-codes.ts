@@ -1,4 +1,4 @@
-// What the exit code of a command means; documented in docs/cli.md. Pure.
+// Defines the exit codes of commands and maps errors to them. They are documented in docs/cli.md. Pure.
 
 import type { ErrorCode } from "../core/model/errors.ts";
 
@@ -35,12 +35,15 @@ export function exitCodeOf(code: ErrorCode | undefined): number {
   return (code === undefined ? undefined : BY_CODE[code]) ?? EXIT.failed;
 }
 
-/** Converts an exit code of stricli. Its own codes, for unknown commands and wrong arguments, are negative. */
+/**
+ * Converts an exit code of stricli, the argument parser, to davit's. Its own codes, such as those for unknown commands
+ * and invalid arguments, are negative.
+ */
 export function exitCodeOfRun(code: number | string | null | undefined): number {
   const value = Number(code ?? EXIT.ok);
   if (value >= 0) return value;
   return UNUSABLE_WORDS.has(value) ? EXIT.usage : EXIT.failed;
 }
 
-/** ExitCode.InvalidArgument and ExitCode.UnknownCommand. */
+/** stricli's ExitCode.InvalidArgument and ExitCode.UnknownCommand. */
 const UNUSABLE_WORDS: ReadonlySet<number> = new Set([-4, -5]);

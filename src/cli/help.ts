@@ -1,4 +1,4 @@
-// The help of each command and each group of commands: how to write it, what it does, its arguments and its flags.
+// Renders the help of each command and command group: usage, description, arguments and flags.
 
 import type { Command, RouteMap, StricliIntegration } from "@stricli/core";
 import { flagName } from "./bad-arguments.ts";
@@ -9,13 +9,13 @@ type GroupHelp = Pick<RouteMap<CliContext>, "brief" | "fullDescription" | "getAl
 type Flag = NonNullable<CommandHelp["parameters"]["flags"]>[string];
 type Row = readonly [name: string, text: string];
 
-/** Flags that every command has. run.ts takes --host away before the parser sees it. */
+/** Flags that every command has. run.ts removes --host before the parser runs. */
 const COMMON: readonly Row[] = [
   ["   --host ADDRESS", "the coordinator, such as ssh://user@host (default: DAVIT_HOST, or the one on this machine)"],
   ["-h --help", "show this help"],
 ];
 
-/** `words`: the command as it is typed. `common`: flags to list besides its own. */
+/** `commandPath` is the command as the user types it. `commonFlags` are listed after the command's own flags. */
 export function renderHelp(
   words: readonly string[],
   target: CommandHelp | GroupHelp,
@@ -39,7 +39,7 @@ export function renderHelp(
     .join("\n\n");
 }
 
-/** The parser's flags for help. Without a command, a group shows its help too. */
+/** Returns the help flags for the parser. A group that is called without a subcommand also shows its help. */
 export function helpFlags(): Readonly<Record<string, StricliIntegration<CliContext>>> {
   const flag = (alias: "h" | "H"): StricliIntegration<CliContext> => ({
     flag: {
@@ -105,7 +105,7 @@ function defaultOf(flag: Flag): unknown {
   return "default" in flag ? flag.default : undefined;
 }
 
-/** " FILE": what follows the flag. */
+/** Returns the value placeholder that follows a flag, such as " FILE", or "" if the flag takes no value. */
 function valueOf(flag: Flag): string {
   if (flag.kind === "enum") return ` ${flag.placeholder ?? flag.values.join("|")}`;
   return flag.kind === "parsed" ? ` ${flag.placeholder ?? "VALUE"}` : "";

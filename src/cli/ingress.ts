@@ -1,4 +1,5 @@
-// davit ingress: routes to services, their traffic and their access logs.
+// Defines the `davit ingress` commands, which show the routes to services, their traffic statistics and their access
+// logs.
 
 import { buildCommand } from "@stricli/core";
 import type { IngressFigures } from "../core/model/ingress-figures.ts";
@@ -31,7 +32,7 @@ const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 
 const HEAD = ["REQUESTS", "2XX", "3XX", "4XX", "5XX", "REJECTED", "RETRIES", "FAILED", "OPEN", "IN", "OUT", "TIME"];
 
-/** davit ingress stats: traffic of services, in total or by node. */
+/** davit ingress stats: shows the traffic of services, in total or by node. */
 const ingressStats = buildCommand<
   { readonly nodes: boolean; readonly json: boolean },
   [string | undefined],
@@ -89,8 +90,8 @@ function cells(figures: IngressFigures): readonly string[] {
 }
 
 /**
- * davit ingress log: requests to a service's routes on all nodes. If a node cannot be reached, its name is printed, and the lines of the others are
- * still shown.
+ * davit ingress log: shows the requests to a service's routes on all nodes. If a node is unreachable, its name is
+ * printed, and the lines of the other nodes are still shown.
  */
 const ingressLog = buildCommand<LogFlags, [string], CliContext>({
   docs: {

@@ -1,4 +1,4 @@
-// davit job: list and run jobs, show their runs and logs, suspend them.
+// Defines the `davit job` commands: list and run jobs, show their runs and logs, suspend and resume them.
 
 import { buildCommand } from "@stricli/core";
 import type { JobView, RunView } from "../contract/jobs.ts";
@@ -61,7 +61,10 @@ function whenOf({ schedule, after }: JobView): string {
   return after.length > 0 ? `after ${after.join(", ")}` : "when deployed";
 }
 
-/** Each job under those that it runs after; one that follows several stands under each, with what follows it under the first. */
+/**
+ * Renders the jobs as a tree, each under the jobs that it runs after. A job with several predecessors appears under
+ * each of them, but its successors appear only under the first.
+ */
 export function renderGraph(jobs: readonly JobView[]): string {
   const lines: string[] = [];
   const shown = new Set<string>();
@@ -80,7 +83,7 @@ export function renderGraph(jobs: readonly JobView[]): string {
 
 type RunFlags = { readonly detach: boolean; readonly timeout: number };
 
-/** davit job run JOB: asks for a run and waits for its end. */
+/** davit job run JOB: requests a run and waits until it ends. */
 const jobRun = buildCommand<RunFlags, [string], CliContext>({
   docs: { brief: "run a job now, and wait until it has ended" },
   parameters: {

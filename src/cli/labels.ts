@@ -1,8 +1,8 @@
-// Parses labels and environment variables: k=v sets a label, k- removes it. Pure.
+// Parses label and environment variable arguments. For labels, key=value sets one and key- removes it. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
-/** Parses k=v texts. Throws `invalid_input`. */
+/** Parses key=value arguments. Throws `invalid_input`. */
 export function parseLabels(texts: readonly string[]): Readonly<Record<string, string>> {
   const labels: Record<string, string> = {};
   for (const [key, value] of Object.entries(parseLabelChanges(texts))) {
@@ -13,7 +13,7 @@ export function parseLabels(texts: readonly string[]): Readonly<Record<string, s
   return labels;
 }
 
-/** Parses k=v and k- texts; labels to remove have the value null. Throws `invalid_input`. */
+/** Parses key=value and key- arguments. Labels to remove get the value null. Throws `invalid_input`. */
 export function parseLabelChanges(texts: readonly string[]): Readonly<Record<string, string | null>> {
   const changes: Record<string, string | null> = {};
   for (const text of texts) {
@@ -25,7 +25,10 @@ export function parseLabelChanges(texts: readonly string[]): Readonly<Record<str
   return changes;
 }
 
-/** Parses K=V texts to set and names to remove; the latter have the value null. Throws `invalid_input`. */
+/**
+ * Parses NAME=value arguments to set and names to remove. Variables to remove get the value null. Throws
+ * `invalid_input`.
+ */
 export function parseVariables(
   set: readonly string[],
   remove: readonly string[],

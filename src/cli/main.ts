@@ -1,13 +1,13 @@
-// Runs a command in this process, and returns its exit code when all output is written.
+// Runs a CLI command in this process, and returns its exit code once all output is written.
 
 import type { NextTick } from "../core/model/job.ts";
 import type { CliContext } from "./context.ts";
 import { createProcessContext } from "./process-context.ts";
 import { type RunSetting, runOn } from "./run.ts";
 
-/** What the command line needs of the coordinator's code, loaded at the first use. */
+/** The parts of the coordinator's code that the CLI needs. They are loaded on first use. */
 type OfCoordinator = {
-  /** The part that works on its data. */
+  /** Restores the coordinator's data from a backup. */
   readonly restorer: CliContext["restorer"];
   readonly helpOfUp: RunSetting["helpOfUp"];
 };
@@ -20,7 +20,7 @@ export async function runCli(argv: readonly string[], ofCoordinator: OfCoordinat
   return code;
 }
 
-/** The part of `davit up --restore-from` that talks to the user. The streams stay open for the coordinator. */
+/** Runs the interactive part of `davit up --restore-from`. Leaves the standard streams open for the coordinator. */
 export async function runRestore(node: string, dataDir: string, ofCoordinator: OfCoordinator): Promise<number> {
   return await runOn(["restore", "--from", node, "--data-dir", dataDir, "--is-for-up"], settingOf(ofCoordinator));
 }
@@ -39,12 +39,12 @@ async function loadCalendar(): Promise<NextTick> {
   return createCalendar();
 }
 
-/** The process exits right after the command. This waits until a slow reader of a pipe has received everything. */
+/** Waits until a slow reader of a pipe has received all output, because the process exits right after the command. */
 function flushed(stream: NodeJS.WriteStream): Promise<void> {
   return new Promise((resolve) => void stream.end(() => resolve()));
 }
 
-/** `davit ps | head` ends quietly. */
+/** Exits silently on a broken pipe, as in `davit ps | head`. */
 function quietBrokenPipes(): void {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on("error", (error: NodeJS.ErrnoException) => {

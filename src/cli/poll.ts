@@ -1,6 +1,6 @@
-// How commands wait. `poll` repeats a request until its answer is final or the time is over. `waitForChange` adds what users expect of work
-// that the coordinator does: progress lines, Ctrl-C that ends only the waiting, and retries while the coordinator restarts. wait.ts reads a
-// stream instead of polling, and handles Ctrl-C and retries with the same parts.
+// Helpers for commands that wait. `poll` repeats a request until the result is final or the timeout expires.
+// `waitForChange` adds progress lines, retries while the coordinator restarts, and Ctrl-C handling that stops only the
+// waiting. wait.ts reads a stream instead of polling, but shares the Ctrl-C and retry helpers.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type CliContext, note, pause } from "./context.ts";
@@ -8,7 +8,7 @@ import { EXIT } from "./exit-codes.ts";
 import { duration } from "./render/units.ts";
 
 const POLL_EVERY_MS = 300;
-/** How long a command retries when the coordinator does not answer: a restart takes seconds. */
+/** How long a command retries while the coordinator is unreachable. A restart takes only seconds. */
 const RECONNECT_FOR_MS = 60_000;
 
 type Poll<Value> = {
@@ -17,7 +17,7 @@ type Poll<Value> = {
   readonly timeoutMs: number;
 };
 
-/** Reads until the value is final, the time is over or the signal aborts. Returns the last value. */
+/** Reads until the value is final, the timeout expires or the signal aborts. Returns the last value. */
 export async function poll<Value>(
   context: CliContext,
   { read, isDone, timeoutMs }: Poll<Value>,
@@ -32,9 +32,9 @@ export async function poll<Value>(
   }
 }
 
-/** Work that continues without the command. */
+/** An operation that continues on the coordinator after the command exits. */
 type Background = {
-  /** Its name in a sentence: "the drain". */
+  /** The operation's name in messages, such as "the drain". */
   readonly what: string;
   /** The command that shows its progress. */
   readonly progressCommand: string;
@@ -42,11 +42,14 @@ type Background = {
 
 type Change<Value> = Poll<Value> &
   Background & {
-    /** The progress line for a value that is not final. It is printed when it changes. */
+    /** Returns the progress line for a value that is not final. The line is printed when it changes. */
     readonly describe?: (value: Value) => string | undefined;
   };
 
-/** Polls until the work is done or the time is over, and returns the last value. After Ctrl-C it sets the exit code and returns undefined. */
+/**
+ * Polls until the operation is done or the timeout expires, and returns the last value. After Ctrl-C it sets the exit
+ * code and returns undefined.
+ */
 export async function waitForChange<Value extends object>(
   context: CliContext,
   change: Change<Value>,
@@ -84,18 +87,18 @@ export async function waitForChange<Value extends object>(
   return undefined;
 }
 
-/** Says that Ctrl-C has ended only the waiting, and sets the exit code. */
+/** Reports that Ctrl-C stopped only the waiting, not the operation, and sets the exit code. */
 export function reportDetached(context: CliContext, { what, progressCommand }: Background): void {
   note(context, `stopped waiting; ${what} continues in the background\n  see its progress: ${progressCommand}`);
   context.process.exitCode = EXIT.detached;
 }
 
-/** Whether the user has ended the waiting with Ctrl-C. */
+/** Returns true if the user stopped waiting with Ctrl-C. */
 export function isDetached(context: CliContext): boolean {
   return context.process.exitCode === EXIT.detached;
 }
 
-/** Tracks how long the coordinator has not answered, and tells the user when that starts and ends. */
+/** Tracks how long the coordinator has been unreachable, and prints a message when the outage starts and ends. */
 export class Outage {
   readonly #context: CliContext;
   readonly #print: (line: string) => void;
@@ -106,7 +109,7 @@ export class Outage {
     this.#print = print;
   }
 
-  /** Returns if the request should be repeated. Otherwise it throws the error. */
+  /** Returns normally if the request should be retried. Otherwise rethrows the error. */
   tolerate(error: unknown): void {
     const isTransient = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
     if (!isTransient) throw error;
@@ -115,7 +118,7 @@ export class Outage {
     if (this.#context.nowMs() - this.#sinceMs >= RECONNECT_FOR_MS) throw error;
   }
 
-  /** Call it after each answer. */
+  /** Ends the outage, if there is one. Call it after each successful response. */
   end(): void {
     if (this.#sinceMs !== undefined) this.#print("the coordinator answers again");
     this.#sinceMs = undefined;

@@ -1,4 +1,4 @@
-// Creates the context of commands from this process: its streams, terminal and clock.
+// Creates the `CliContext` for commands from this process's streams, terminal and clock.
 
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
@@ -6,7 +6,7 @@ import type { DavitClient } from "../client/types.ts";
 import { connectTo, parseHost } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 
-/** The size to assume if a terminal does not tell its own. */
+/** The size to assume if a terminal does not report one. */
 const USUAL_SIZE = { columns: 120, rows: 40 };
 
 /** `host` is the value of --host. Throws `invalid_input` if it or DAVIT_HOST is not an address. */
@@ -18,7 +18,7 @@ export function createProcessContext(
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
-    // not the process itself: it keeps exit codes in one byte, and stricli's are negative
+    // Not the real `process`: it stores the exit code in one byte, and stricli's codes are negative.
     process: { stdout: process.stdout, stderr: process.stderr, exitCode: null },
     env: process.env,
     cwd: process.cwd(),
@@ -50,14 +50,14 @@ export function createProcessContext(
   };
 }
 
-/** Not by Bun.write: it writes parts twice when a pipe is full. */
+/** Avoids Bun.write, which writes some data twice when a pipe is full. */
 function writeOut(bytes: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(bytes, (error) => (error ? reject(error) : resolve()));
   });
 }
 
-/** https://no-color.org: set and not empty. */
+/** Follows https://no-color.org: colours are off if NO_COLOR is set and not empty. */
 function hasColor(stream: StreamName): boolean {
   return process[stream].isTTY && process.env["TERM"] !== "dumb" && !process.env["NO_COLOR"];
 }

@@ -1,4 +1,5 @@
-// Reads a directory of this machine that is sent to the cluster with a stack. Stops if it is too large.
+// Reads a local directory so that it can be sent to the cluster with a stack. Stops as soon as the directory exceeds a
+// size limit.
 
 import { lstatSync, readdirSync, readFileSync, readlinkSync, realpathSync, type Stats, statSync } from "node:fs";
 import { join } from "node:path";
@@ -12,13 +13,13 @@ import {
   MAX_FOLDER_FILES,
 } from "../core/model/folder-contents.ts";
 
-/** Files that keep an empty directory in a Git repository. */
+/** Files that only keep an otherwise empty directory in a Git repository. */
 const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
 const PERMISSIONS = 0o777;
 
 type Found = { readonly path: string; readonly stats: Stats };
 
-/** Never throws. */
+/** Reads the directory recursively. Never throws: errors are returned as a "failed" result. */
 export function readFolder(folder: string): FolderContents {
   let path = "";
   try {

@@ -1,4 +1,5 @@
-// Arguments that many commands share, and their shell completion.
+// Defines positional arguments that many commands share (names or IDs of nodes, services and so on), and their shell
+// completion.
 
 import type { DavitClient } from "../client/types.ts";
 import type { CliContext } from "./context.ts";
@@ -6,7 +7,7 @@ import type { CliContext } from "./context.ts";
 /** Returns names for shell completion. */
 type Propose = (this: CliContext, partial: string) => Promise<readonly string[]>;
 
-/** If completion takes longer, the shell seems to hang. */
+/** With a longer timeout, the shell would seem to hang. */
 const PROPOSE_WITHIN_MS = 2_000;
 
 export function oneRef(placeholder: string, brief: string, proposeCompletions: Propose = nothing) {
@@ -43,12 +44,15 @@ export const certificateNames = namesBy(async (client) =>
 export const registryHosts = namesBy(async (client) =>
   (await client("GET /v1/registries")).map((registry) => registry.host),
 );
-/** For `scale`: the number follows the equals sign. */
+/** Completes "SERVICE=" for `davit service scale`, where the replica count follows the equals sign. */
 export const serviceWishes = namesBy(async (client) =>
   (await client("GET /v1/services")).map((service) => `${service.name}=`),
 );
 
-/** Returns no names if the coordinator does not answer, because completion must not print errors. */
+/**
+ * Creates a completer from a function that lists names. It returns no names if the request fails or times out, because
+ * completion must not print errors.
+ */
 export function namesBy(list: (client: DavitClient) => Promise<readonly string[]>): Propose {
   return async function (this: CliContext) {
     const late = Promise.withResolvers<readonly string[]>();

@@ -1,4 +1,4 @@
-// davit registry: credentials that nodes use to pull images.
+// Defines the `davit registry` commands, which manage the credentials that nodes use to pull images.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";

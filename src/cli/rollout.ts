@@ -1,4 +1,4 @@
-// davit rollout: lists rollouts, controls a running one, and shows the history of versions.
+// Defines the `davit rollout` commands: list rollouts, control a running one, and show a service's version history.
 
 import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
@@ -49,7 +49,7 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number):
   return renderTable(["SERVICE", "CHANGE", "STRATEGY", "STATE", "DONE", "STARTED", "MESSAGE"], rows);
 }
 
-/** The state of a rollout, and what happens next or which command continues it. */
+/** Returns the rollout's message, followed by when its next step happens or which command continues it. */
 function whatNext(rollout: RolloutView, nowMs: number): string {
   const { message, service, waitsForPromotion, promotesAt, keptUntil } = rollout;
   if (waitsForPromotion) return `${message}: davit rollout promote ${service}`;

@@ -1,5 +1,6 @@
-// Runs one command line: prepares its arguments, finds the command, and turns errors into text and an exit code. All output of commands goes through
-// here, so that names and messages from elsewhere cannot bring escape sequences to a terminal.
+// Runs one command line: preprocesses the arguments, finds the command, and turns errors into text and an exit code.
+// Also sanitises the output of commands, so that untrusted names and messages cannot send escape sequences to the
+// terminal.
 
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
@@ -13,11 +14,11 @@ import { renderError, renderErrorAsJson } from "./render/error.ts";
 export type RunSetting = {
   /** Creates the context for a value of --host. Throws `invalid_input` if it is not an address. */
   readonly contextFor: (host: string | undefined) => CliContext;
-  /** For errors before a context exists. */
+  /** Prints errors that occur before a context exists. */
   readonly writeError: (text: string) => void;
   /** Print stack traces of errors. */
   readonly withStack: boolean;
-  /** The coordinator's own help, for `davit help up` and `davit --host … up --help`. */
+  /** Returns the coordinator's own help text, for `davit help up` and `davit --host … up --help`. */
   readonly helpOfUp: () => Promise<string>;
 };
 
@@ -57,7 +58,7 @@ async function runCompletion(typed: readonly string[], setting: RunSetting): Pro
     const { host, rest } = takeHost(typed);
     await complete(withCleanOutput(setting.contextFor(host)), rest);
   } catch {
-    // during completion, --host may be incomplete
+    // Ignore errors: during completion, --host may be incomplete.
   }
   return EXIT.ok;
 }

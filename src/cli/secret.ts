@@ -1,4 +1,5 @@
-// davit secret: values that stacks share, such as passwords. They go to the coordinator and to nodes that need them, and are never shown again.
+// Defines the `davit secret` commands, which manage values that stacks share, such as passwords. Values are sent to the
+// coordinator and to the nodes that need them, and are never shown again.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -11,7 +12,10 @@ import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
 type CreateFlags = WaitFlags & { readonly replace: boolean };
 
-/** davit secret create NAME [FILE]. No value is taken as an argument: everybody on the machine can read those. */
+/**
+ * davit secret create NAME [FILE]. The value cannot be an argument, because all users of the machine can read process
+ * arguments.
+ */
 const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
   docs: {
     brief: "create a secret that stacks share, or change its value",
@@ -42,7 +46,7 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
   },
 });
 
-/** The value as bytes. Throws `invalid_input`. */
+/** Reads the value from a prompt, standard input or a file. Throws `invalid_input`. */
 async function readValue(context: CliContext, name: string, file: string | undefined): Promise<Uint8Array> {
   const refuse = (why: string, wayOut: string): DavitError =>
     new DavitError("invalid_input", `cannot create secret ${name}: ${why}`, { wayOut });
@@ -56,7 +60,7 @@ async function readValue(context: CliContext, name: string, file: string | undef
   }
   if (file === "-") {
     const text = await context.readStdin();
-    // what is no text cannot be had from standard input unchanged
+    // Standard input is read as text, which would corrupt binary data.
     if (text.includes("\u{FFFD}")) throw refuse("standard input is binary", "write it to a file, and name that");
     return new TextEncoder().encode(text);
   }

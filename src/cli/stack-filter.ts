@@ -1,4 +1,4 @@
-// --stack of the commands that list something, and what they say when the list is empty.
+// Defines the --stack flag of list commands, and the message they print when the list is empty.
 
 import { type CliContext, say } from "./context.ts";
 
@@ -10,7 +10,10 @@ export const STACK_FLAG = {
   placeholder: "NAME",
 } as const;
 
-/** Says that there are no such things: in the stack, or `otherwise` in the whole cluster. Throws `not_found` if there is no such stack. */
+/**
+ * Prints that the stack has no `pluralNoun`, or prints `clusterMessage` if no stack is given. Throws `not_found` if the
+ * stack does not exist.
+ */
 export async function sayNone(
   context: CliContext,
   stack: string | undefined,

@@ -1,4 +1,5 @@
-// davit status: the problems that the coordinator has found, and with --verbose its controllers.
+// Defines `davit status`, which shows the problems that the coordinator has found, and with --verbose the state of its
+// controllers.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";

@@ -1,4 +1,4 @@
-// davit token: tokens for access over HTTP.
+// Defines the `davit token` commands, which manage tokens for the HTTP API.
 
 import { buildCommand } from "@stricli/core";
 import type { TokenView } from "../contract/access.ts";
@@ -92,7 +92,7 @@ export function renderTokens(tokens: readonly TokenView[], nowMs: number): strin
   return renderTable(["ID", "NAME", "ROLE", "UNTIL", "LAST USED"], rows);
 }
 
-/** davit token revoke: makes a token invalid immediately. */
+/** davit token revoke: invalidates a token immediately. */
 const tokenRevoke = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "revoke a token" },
   parameters: { positional: oneRef("TOKEN", "name, ID or start of the ID", tokenNames), flags: {} },

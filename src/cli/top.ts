@@ -1,4 +1,5 @@
-// davit top: what nodes, services and tasks use now. On a terminal it updates until Ctrl-C; otherwise it prints once.
+// Defines `davit top`, which shows the current resource usage of nodes, services and tasks. On a terminal it refreshes
+// until Ctrl-C; otherwise it prints once.
 
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../client/types.ts";
@@ -57,7 +58,7 @@ REQ/S    requests through ingress routes; 5XX/S: those that failed
   },
 });
 
-/** `only`: the ID of a service. */
+/** Fetches the usage. With `onlyServiceId`, other services and their tasks are left out. */
 async function measure(client: DavitClient, only: string | undefined): Promise<UsageView> {
   const usage = await client("GET /v1/usage").catch((cause: unknown) => {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
@@ -71,7 +72,7 @@ async function measure(client: DavitClient, only: string | undefined): Promise<U
   return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === only) };
 }
 
-/** Runs until Ctrl-C, also while the coordinator restarts. */
+/** Refreshes the tables until Ctrl-C, and keeps running while the coordinator restarts. */
 async function keepShowing(
   context: CliContext,
   first: UsageView,

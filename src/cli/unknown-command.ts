@@ -1,5 +1,5 @@
-// The error for a command that does not exist. It names the command that was probably meant: davit's own for what Docker calls otherwise, one that
-// another group has, or the nearest name. Pure.
+// Builds the error for an unknown command, and suggests what the user probably meant: davit's equivalent of a Docker
+// command, a command of that name in another group, or the most similar name. Pure.
 
 import type { RouteMap } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
@@ -11,7 +11,7 @@ type Names = Pick<RouteMap<CliContext>, "getAllEntries">;
 
 const DEPLOY = "deploy -f compose.yaml";
 
-/** Commands of Docker, Compose and Swarm that have another name here, or several meanings. */
+/** Maps commands of Docker, Compose and Swarm to their equivalents in davit. Some have several. */
 const IN_DAVIT: Readonly<Record<string, readonly string[]>> = {
   attach: ["service logs -f"],
   build: ["deploy --build"],
@@ -41,12 +41,12 @@ const IN_DAVIT: Readonly<Record<string, readonly string[]>> = {
   "stack services": ["service ls --stack STACK"],
   "stack up": [DEPLOY],
 };
-/** Docker has two names for these. */
+/** Docker's aliases for `rm` and `ls`. */
 const SAME: Readonly<Record<string, string>> = { delete: "rm", list: "ls", remove: "rm" };
-/** A name that more groups have says nothing of what was meant. */
+/** A name that exists in more groups than this is too ambiguous to suggest. */
 const MAX_GROUPS = 3;
 
-/** `words`: the whole command; `input`: the first of them that is no command. */
+/** `args` is the whole command line. `input` is the first argument that is not a known command. */
 export function unknownCommand(root: Names, words: readonly string[], input: string): DavitError {
   const before = words.slice(0, Math.max(0, words.indexOf(input)));
   const help = ["davit", ...before, "--help"].join(" ");

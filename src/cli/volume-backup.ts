@@ -1,4 +1,5 @@
-// davit volume backup, snapshots and restore: copies of a volume's data in a repository, and the way back.
+// Defines `davit volume backup`, `snapshots` and `restore`, which back up a volume's data to a repository, list the
+// backups, and restore one.
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeBackupView } from "../contract/backups.ts";
@@ -12,7 +13,7 @@ import { ago } from "./render/units.ts";
 import { sayOutcome, untilArrived } from "./volume-data.ts";
 import { WAIT_FLAGS } from "./wait.ts";
 
-/** Columns of a failure in a table. */
+/** The maximum width of a failure message in a table. */
 const MAX_MESSAGE = 60;
 
 const VOLUME = oneRef("VOLUME", "name, ID or start of the ID", volumeNames);
@@ -143,7 +144,10 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
   },
 });
 
-/** Waits until the run that was asked for is over. Throws why it failed. False: it goes on without anybody waiting. */
+/**
+ * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if it
+ * continues in the background (--detach or Ctrl-C).
+ */
 async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupView, flags: Waiting): Promise<boolean> {
   if (flags.detach) {
     say(context, `this continues in the background; davit volume inspect ${ref} shows the progress`);
@@ -169,7 +173,7 @@ async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupVie
   return true;
 }
 
-/** For a table: how old the last backup is, and what is wrong. */
+/** Formats a table cell with the age of the last backup and any problem. */
 export function renderBackup({ lastAt, failures = [], run }: VolumeBackupView, nowMs: number): string {
   const [failure] = failures;
   const age = lastAt === undefined ? "never" : `${ago(lastAt, nowMs)} ago`;

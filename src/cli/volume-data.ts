@@ -1,4 +1,5 @@
-// davit volume export, import and move: data of volumes out of the cluster, into it, and between its nodes.
+// Defines `davit volume export`, `import` and `move`, which transfer volume data out of the cluster, into it, and
+// between its nodes.
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../contract/volumes.ts";
@@ -36,14 +37,17 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     try {
       for await (const piece of client.exportVolume(ref, flags)) await pipeOut(piece);
     } catch (error) {
-      // whoever reads has seen enough
+      // The reader closed the pipe early, which is not an error.
       if (error instanceof Error && "code" in error && error.code === "EPIPE") return;
       throw (await exportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
   },
 });
 
-/** An answer that has begun can only be cut off. The coordinator gives the reason in an event. */
+/**
+ * Finds out why an export failed. Once the response has started, the coordinator can only abort it, so it reports the
+ * reason in an event.
+ */
 async function exportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
   const client = await context.client();
   const { id } = await client("GET /v1/volumes/{ref}", { ref });
@@ -137,7 +141,10 @@ export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliConte
   },
 });
 
-/** Says what happens meanwhile, then waits for the services. False if it does not wait to the end: Ctrl-C ends only the waiting. */
+/**
+ * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
+ * --detach or after Ctrl-C, which stops only the waiting.
+ */
 export async function untilArrived(
   context: CliContext,
   { id, name }: VolumeView,
@@ -152,7 +159,7 @@ export async function untilArrived(
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
     isDone: ({ transfer }) => transfer === undefined,
     describe,
-    // the transfer takes as long as the data needs; --timeout is for the services
+    // The transfer has no timeout; --timeout applies only to the services.
     timeoutMs: Infinity,
     what: "this",
     progressCommand: `davit volume inspect ${name}`,
@@ -175,7 +182,7 @@ function describe({ name, services = [], transfer }: VolumeView): string {
   return transfer?.message === undefined ? what : `${what}; the last try failed: ${transfer.message}`;
 }
 
-/** The last event of the volume tells how it ended. */
+/** Prints the outcome from the volume's last event. Throws `conflict` if the transfer ended without completing. */
 export async function sayOutcome(context: CliContext, id: string): Promise<void> {
   const client = await context.client();
   let last: { readonly type: string; readonly message: string } | undefined;

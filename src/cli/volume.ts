@@ -1,4 +1,5 @@
-// davit volume: which nodes have a volume's data, and how much; how to delete it, or go on without it. Also what is still to be deleted.
+// Defines the `davit volume` commands that list, inspect, remove, prune, forget and promote volumes, and reports data
+// that is still waiting for deletion.
 
 import { buildCommand } from "@stricli/core";
 import { listIfKnown } from "../client/client.ts";
@@ -78,7 +79,7 @@ function renderSize(sizes: readonly VolumeSizeView[], volume: string, node: stri
   return size === undefined ? "?" : bytes(size);
 }
 
-/** A volume as the API shows it, with the size of its data on each node. */
+/** Adds the size of the data on each node to the API's view of a volume. */
 function withSizes(volume: VolumeView, sizes: readonly VolumeSizeView[]): VolumeView & { readonly sizes: object } {
   const own = sizes.filter((size) => size.volume === volume.name);
   return { ...volume, sizes: own.map(({ volume: _volume, ...size }) => size) };
@@ -178,7 +179,10 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   },
 });
 
-/** davit volume forget VOLUME: gives up the data of a volume where it is, so that its services start elsewhere. */
+/**
+ * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
+ * node.
+ */
 const volumeForget = buildCommand<{ readonly node?: string }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume without its data, or with the data on another node",
@@ -209,7 +213,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   },
 });
 
-/** A line for each node that has such data. */
+/** Returns one line for each node that still has data waiting for deletion. */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
   return deletions.flatMap(({ volume, isKept, nodes }) =>
     nodes.map(({ node, message }) => {
@@ -220,7 +224,10 @@ function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly str
   );
 }
 
-/** Waits until the data of removed volumes is deleted wherever it can be now, and says what is left. */
+/**
+ * Waits until the matching data is deleted on all nodes where that is possible now, and prints the deletions that
+ * remain.
+ */
 export async function awaitDeletions(
   context: CliContext,
   isMeant: (deletion: VolumeDeletionView) => boolean,
@@ -237,7 +244,7 @@ export async function awaitDeletions(
   for (const line of renderDeletions(left ?? [])) note(context, line);
 }
 
-/** davit volume promote VOLUME: its services continue from the second copy. */
+/** davit volume promote VOLUME: starts the volume's services from its volume replica. */
 const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",

@@ -1,4 +1,5 @@
-// Waiting for services to converge: shows progress, ends at convergence, failure, the time limit or Ctrl-C, and says what comes next.
+// Waits for services to converge and shows their progress. Stops at convergence, failure, timeout or Ctrl-C, and prints
+// what the user can do next.
 
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -9,12 +10,12 @@ import { Outage, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { duration } from "./render/units.ts";
 
-/** A service to wait for; its name is for showing, also when it is gone. */
+/** A service to wait for. Its name is kept for display, even after the service is removed. */
 export type Awaited = { readonly id: string; readonly name: string };
 export type WaitOptions = { readonly timeoutMs: number; readonly waitMonitor: boolean };
 
 const RECONNECT_EVERY_MS = 1_000;
-/** Failed tasks that an error describes: they mostly fail alike. */
+/** The maximum number of failed tasks that an error lists per service. They usually fail for the same reason. */
 const MAX_DESCRIBED = 5;
 const PLACED_LATER =
   "its tasks start as soon as a node can run them: add a node, or change the service's requirements (davit node ls shows the nodes)";
@@ -31,7 +32,7 @@ export const WAIT_FLAGS = {
 } as const;
 export type WaitFlags = { readonly detach: boolean; readonly timeout: number; readonly waitMonitor: boolean };
 
-/** Waits unless `--detach`. Throws as `waitFor` does. */
+/** Waits unless `--detach` is set. Throws like `waitForServices`. */
 export async function waitUnlessDetached(
   context: CliContext,
   services: readonly Awaited[],
@@ -65,7 +66,9 @@ export async function waitFor(context: CliContext, services: readonly Awaited[],
   else judge(context, outcome.last, options);
 }
 
-/** Reads progress until all is done; a broken connection is tried again for a while. */
+/**
+ * Reads the progress stream until all services are done. If the connection breaks, it reconnects for a limited time.
+ */
 async function follow(
   context: CliContext,
   services: readonly Awaited[],
@@ -94,7 +97,7 @@ async function follow(
   }
 }
 
-/** The coordinator forgets the name of a service that is gone. */
+/** Fills in the service's name, which the coordinator no longer has once the service is removed. */
 function named(view: ProgressView, services: readonly Awaited[]): ProgressView {
   return { ...view, service: services.find(({ id }) => id === view.serviceId)?.name ?? view.service };
 }
@@ -146,7 +149,7 @@ function notConverged(first: ProgressView, failed: readonly ProgressView[]): Dav
   const isUnplaceable = failed.some((service) => service.state === "unplaceable");
   const others = failed.length > 1 ? `, and ${failed.length - 1} more` : "";
   const name = first.service;
-  // after an automatic rollback there is nothing to return to
+  // After an automatic rollback, there is nothing to roll back.
   const orRollBack = first.state === "rolled_back" ? "" : `, or run davit service rollback ${name}`;
   return new DavitError(
     isUnplaceable ? "unplaceable" : "rollout_failed",

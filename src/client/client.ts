@@ -1,5 +1,5 @@
-// The client of the coordinator's API: any endpoint by its route, streams by methods. Of the contract it takes types only, so that a command loads
-// no schema. Used by the command line and by tests.
+// Implements the client of the coordinator's API for the CLI and tests. JSON endpoints are called by route; streams
+// have their own methods. It imports only types from the contract, so that commands load no schemas.
 
 import type { Answer } from "../contract/api.ts";
 import type { JoinProgress, JoinResult, NodeView } from "../contract/nodes.ts";
@@ -20,21 +20,23 @@ import {
 } from "./transport.ts";
 import type { Ask, DavitClient, LogQuery } from "./types.ts";
 
-/** Between attempts to get back to a stream of events: soon, then every few seconds. */
+/** Delays between attempts to reconnect to the event stream. The last delay repeats. */
 const RECONNECT_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
 
-/** A large database is packed before the first byte comes: seconds, on a slow machine a minute. */
+/**
+ * The coordinator packs the database before it sends the first byte. That takes seconds, or a minute on a slow machine.
+ */
 const BACKUP_TIMEOUT_MS = 120_000;
 
-/** The first files may be large, or many, before anything is sent. */
+/** The node may have to read large or many files before it sends the first byte. */
 const EXPORT_TIMEOUT_MS = 60_000;
 
-/** Longer than usual: a node asks another machine, and may have to install restic first. */
+/** Longer than the default, because the node queries another machine and may have to install restic first. */
 const SNAPSHOTS_TIMEOUT_MS = 120_000;
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
-/** A client of the coordinator at `target`. Nothing is opened before the first call. */
+/** Creates a client for the coordinator at `target`. It opens no connection before the first call. */
 export function createClient(target: ClientTarget, options: ClientOptions = {}): DavitClient {
   const transport = createTransport(target, options);
   const ask: Ask = (route, ...[input = {}, { ifMatch } = {}]) => {
@@ -48,7 +50,7 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
   return Object.assign(ask, { ...streams(transport), ...hostCalls(transport) });
 }
 
-/** A list that coordinators of the first release do not keep: they answer that there is no such page. */
+/** Returns the list, or an empty list on `not_found`. Coordinators of the first release lack some list endpoints. */
 export async function listIfKnown<View>(asked: Promise<readonly View[]>): Promise<readonly View[]> {
   try {
     return await asked;
@@ -58,7 +60,10 @@ export async function listIfKnown<View>(asked: Promise<readonly View[]>): Promis
   }
 }
 
-/** What the pattern names stands in the path, everything else in the query. True is written as 1; false and undefined are left out. */
+/**
+ * Fills the pattern's placeholders from `values` and puts the other values in the query string. True is written as 1;
+ * false and undefined are omitted.
+ */
 function pathOf(pattern: string, values: Query = {}): string {
   const used = new Set<string>();
   const path = pattern.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
@@ -71,7 +76,7 @@ function pathOf(pattern: string, values: Query = {}): string {
   return entries.length === 0 ? path : `${path}?${new URLSearchParams(entries).toString()}`;
 }
 
-/** What is done on hosts: long, and told step by step. */
+/** Builds the methods for long-running operations on hosts, which report progress step by step. */
 function hostCalls(transport: Transport) {
   return {
     join: (request, onProgress, signal) =>
@@ -199,7 +204,9 @@ function pause(forMs: number, signal: AbortSignal | undefined): Promise<void> {
   });
 }
 
-/** A long action on a host; gives the node of its result, or throws its problem. */
+/**
+ * Runs a long operation on a host and reports its progress. Returns the resulting node, or throws the reported problem.
+ */
 async function steps(
   transport: Transport,
   call: Call,

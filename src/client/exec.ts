@@ -1,4 +1,4 @@
-// A command in a task's container, over a websocket of exec frames.
+// Runs a command in a task's container. Input and output travel as exec frames over a WebSocket.
 
 import { DavitError } from "../core/model/errors.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
@@ -17,20 +17,23 @@ export type ExecQuery = {
 /** A command running in a task's container. */
 export interface ExecStream {
   write(bytes: Uint8Array): void;
-  /** Ends the command's standard input. */
+  /** Closes the command's standard input. */
   end(): void;
   resize(cols: number, rows: number): void;
-  /** Called with each piece of output, in order. Set right after opening; earlier output waits for it. */
+  /**
+   * Sets the listener that receives each output chunk, in order. Call it right after opening; output is buffered until
+   * then.
+   */
   onOutput(receive: (stream: "stdout" | "stderr", bytes: Uint8Array) => void): void;
-  /** The exit code, after all output; rejects with DavitError when the stream broke before it. */
+  /** Resolves with the exit code after all output. Rejects with DavitError if the stream breaks first. */
   readonly exited: Promise<number>;
   close(): void;
 }
 
-/** A large write goes out in frames of this size. */
+/** Large writes are split into frames of this size. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** Opens the stream; rejects with DavitError when the server refuses. */
+/** Opens the exec stream. Rejects with DavitError if the server refuses it. */
 export async function openExec(transport: Transport, ref: string, query: ExecQuery): Promise<ExecStream> {
   const { argv, tty, cols, rows, user, workingDir } = query;
   const entries = Object.entries({
@@ -74,7 +77,7 @@ function encodeJson(value: unknown): Uint8Array {
 
 type Receive = (stream: "stdout" | "stderr", bytes: Uint8Array) => void;
 
-/** What comes back: output, kept until somebody takes it, and the end. */
+/** Handles incoming frames: buffers output until a listener is set, and settles `exited`. */
 class Output {
   readonly exited: Promise<number>;
   #exit: (code: number) => void = () => undefined;
@@ -87,7 +90,7 @@ class Output {
       this.#exit = resolve;
       this.#fail = reject;
     });
-    // a caller that only writes must not be ended by a rejection that it does not look at
+    // avoid an unhandled rejection if the caller never awaits `exited`
     this.exited.catch(() => undefined);
   }
 
@@ -113,7 +116,7 @@ class Output {
     }
   }
 
-  /** After an exit or an error this changes nothing. */
+  /** Rejects `exited`, unless an exit or error frame has already settled it. */
   closed(reason: string): void {
     this.#fail(
       new DavitError("unavailable", `the connection ended before the command${reason === "" ? "" : `: ${reason}`}`, {

@@ -1,5 +1,5 @@
-// Server-sent events from a response body, as the WHATWG standard parses them (https://html.spec.whatwg.org/multipage/server-sent-events.html),
-// as far as the API uses it: event, data, id; comments keep the line alive and are dropped.
+// Parses server-sent events from a response body (https://html.spec.whatwg.org/multipage/server-sent-events.html).
+// Supports only the fields that the API uses: event, data and id. Keep-alive comments are dropped.
 
 import type { IncomingMessage } from "node:http";
 import type { Problem } from "../contract/problem.ts";
@@ -8,12 +8,12 @@ import { problemError } from "./transport.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 
-/** A stream without a keep-alive comment for three of its intervals is dead. */
+/** A stream counts as dead after three keep-alive intervals without data. */
 const SILENCE_MS = 45_000;
-/** One event: the progress of a thousand tasks. */
+/** Size limit for one event, which may hold the progress of a thousand tasks. */
 const MAX_EVENT_CHARS = 32 * 1024 * 1024;
 
-/** Collects text and gives whole events. Pure but for its own buffer. */
+/** Buffers text and returns complete events. Does no I/O. */
 export class EventParser {
   #rest = "";
 
@@ -40,7 +40,10 @@ function parseBlock(block: string): ServerEvent[] {
   return [{ event, data: JSON.parse(data.join("\n")) as unknown, ...(id === undefined ? {} : { id }) }];
 }
 
-/** The events of a response until it ends; an abort ends it quietly, an event `problem` and a broken connection throw. */
+/**
+ * Yields the events of a response until it ends. An abort ends it without an error. A `problem` event or a broken
+ * connection throws.
+ */
 export async function* readEvents(
   message: IncomingMessage,
   signal: AbortSignal | undefined,

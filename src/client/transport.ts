@@ -1,5 +1,6 @@
-// Requests to the coordinator's API over a unix socket, TCP or a stream that somebody dialled, with node:http for all three: answers and
-// streams behave alike. Errors become DavitErrors here: the server's own from problem+json, and those of not getting through.
+// Sends requests to the coordinator's API over a Unix socket, TCP or a stream that the caller opens. All three use
+// node:http, so responses and streams behave the same. Converts problem+json responses and connection failures to
+// DavitErrors.
 
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from "node:http";
 import { request as httpsRequest } from "node:https";
@@ -8,7 +9,10 @@ import type { Problem } from "../contract/problem.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 
-/** Where the coordinator is. `dial` opens a fresh stream to its API for each request: an SSH channel, a pipe. */
+/**
+ * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
+ * pipe.
+ */
 export type ClientTarget =
   | { readonly kind: "socket"; readonly socketPath: string }
   | { readonly kind: "url"; readonly url: string; readonly token: string }
@@ -20,38 +24,41 @@ export type ClientTarget =
     };
 
 export type ClientOptions = {
-  /** Until the answer's headers are there; then streams may be silent as long as the server keeps them alive. Default 10 s. */
+  /**
+   * Timeout for the response headers (default: 10 s). After them, a stream stays open as long as the server keeps it
+   * alive.
+   */
   readonly connectTimeoutMs?: number;
-  /** Written into the server's log and audit trail: "davit/1.2.3". */
+  /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
 };
 
 const CONNECT_TIMEOUT_MS = 10_000;
-/** The largest answer that is read whole: a list of thousands of tasks is a few MiB. */
+/** Size limit for a buffered response. A list of thousands of tasks is a few MiB. */
 const MAX_ANSWER_BYTES = 64 * 1024 * 1024;
-/** The largest file that is held in memory, to check it before it is written. */
+/** Size limit for a download, which is held in memory to be checked before it is written. */
 const MAX_DOWNLOAD_BYTES = 1024 * 1024 * 1024;
 
 export type Call = {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   readonly path: string;
   readonly body?: unknown;
-  /** Instead of `body`: an archive of any size, sent as it comes. */
+  /** An archive of any size, streamed instead of `body`. */
   readonly archive?: AsyncIterable<Uint8Array>;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal | undefined;
-  /** Until the answer's headers are there, if it takes longer than usual. */
+  /** Overrides the timeout for the response headers. */
   readonly timeoutMs?: number;
 };
 
 export type Transport = {
-  /** The answer's JSON; undefined for 204. Rejects with DavitError. */
+  /** Returns the parsed JSON response, or undefined for status 204. Rejects with DavitError. */
   json(call: Call): Promise<unknown>;
-  /** The answer's body, whole. Rejects with DavitError. */
+  /** Returns the whole response body. Rejects with DavitError. */
   bytes(call: Call): Promise<Uint8Array>;
-  /** The answer's body as it comes; rejects with DavitError unless the status is 2xx. */
+  /** Returns the response body as a stream. Rejects with DavitError unless the status is 2xx. */
   stream(call: Call): Promise<IncomingMessage>;
-  /** The stream behind an accepted upgrade, and what came with its headers. */
+  /** Upgrades the connection. Returns the socket and any bytes that arrived together with the headers. */
   upgrade(call: Call): Promise<{ readonly socket: Duplex; readonly head: Uint8Array }>;
 };
 
@@ -102,14 +109,14 @@ type Exchange = {
   readonly dialled: Duplex | undefined;
 };
 
-/** Dots and empty names never reach the server as names: they would lead to another path. */
+/** Rejects path segments that are empty, "." or "..", because the server would resolve them to a different path. */
 function checkNames(path: string): void {
   const [, , noun = "", ...names] = (path.split("?")[0] ?? "").split("/");
   const name = names.find((one) => one === "" || one === "." || one === "..");
   if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a name of one of the ${noun}`);
 }
 
-/** Refused here already: a server that stops reading in the middle can no longer say why. */
+/** Serialises the body and checks its size here: a server that stops reading in mid-request cannot return its error. */
 function payloadOf(call: Call): Buffer | undefined {
   if (call.body === undefined) return undefined;
   const payload = Buffer.from(JSON.stringify(call.body));
@@ -137,7 +144,7 @@ function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchan
       reject(error);
     };
     const late = (): void => fail(unreachable(target, `no answer within ${timeoutMs / 1_000} s`, "timeout"));
-    // an archive may take hours
+    // no timeout for archives: an upload may take hours
     const timer = call.archive === undefined ? setTimeout(late, timeoutMs) : undefined;
     const succeed = (answer: Answer): void => {
       isDone = true;
@@ -146,7 +153,7 @@ function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchan
     };
     call.signal?.addEventListener("abort", () => sent.destroy(), { once: true });
     sent.on("response", (message) => {
-      // what breaks from here on breaks the reader of the body
+      // later connection errors are reported to the reader of the body
       message.on("close", () => dialled?.destroy());
       succeed({ kind: "response", message });
     });
@@ -169,7 +176,7 @@ function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchan
   });
 }
 
-/** Stops early when the answer is there: then it says what is wrong. */
+/** Streams the archive. Stops early if the response has already arrived, because that response contains the error. */
 async function sendArchive(
   sent: ClientRequest,
   archive: AsyncIterable<Uint8Array>,
@@ -192,7 +199,10 @@ function drained(sent: ClientRequest): Promise<void> {
   });
 }
 
-/** No connection is used twice: one that the server has just closed would fail the next request. */
+/**
+ * Starts a request on a new connection. A reused connection could have just been closed by the server, which would fail
+ * the request.
+ */
 function open(target: ClientTarget, options: RequestOptions, dialled: Duplex | undefined): ClientRequest {
   switch (target.kind) {
     case "socket":
@@ -210,7 +220,7 @@ function open(target: ClientTarget, options: RequestOptions, dialled: Duplex | u
       });
     }
     case "dial":
-      // each request has a stream of its own: nothing is kept alive on it
+      // each request has its own stream, so there is no keep-alive
       return httpRequest({ ...options, createConnection: () => dialled });
   }
 }
@@ -225,7 +235,7 @@ async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs:
     }, timeoutMs);
   });
   const dialled = target.dial();
-  // a stream that comes too late must not stay open
+  // close a stream that opens after the timeout
   dialled.then((stream) => (isLate ? stream.destroy() : undefined)).catch(() => undefined);
   try {
     return await Promise.race([dialled, late]);
@@ -260,7 +270,7 @@ function headersOf(
   return headers;
 }
 
-/** Where the coordinator was looked for. */
+/** Returns the coordinator's address for error messages. */
 function placeOf(target: ClientTarget): string {
   switch (target.kind) {
     case "socket":
@@ -283,7 +293,7 @@ function unreachable(target: ClientTarget, reason: string, code: "unavailable" |
   });
 }
 
-/** What the system says, what it means, and what to do if that is special. */
+/** Known system errors: the text to match, a plain explanation, and an optional specific hint. */
 const REASONS: readonly (readonly [said: string, meaning: string, wayOut?: string])[] = [
   ["ENOENT", "there is no socket"],
   ["ECONNREFUSED", "connection refused"],
@@ -300,14 +310,14 @@ function errorOf(status: number, body: string): DavitError {
     const problem = JSON.parse(body) as Partial<Problem>;
     if (typeof problem.code === "string" && typeof problem.detail === "string") return problemError(problem as Problem);
   } catch {
-    // not from davit: a proxy in between, or another server on that port
+    // the response is not from davit, but from a proxy or another server on that port
   }
   return new DavitError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
     wayOut: "check the address: another program answers there",
   });
 }
 
-/** A problem as the error that the server had. */
+/** Converts a problem document back to the DavitError that the server threw. */
 export function problemError(problem: Problem): DavitError {
   return new DavitError(problem.code, problem.detail, {
     kind: problem.kind,

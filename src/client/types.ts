@@ -1,4 +1,4 @@
-// The surface of the API's client. Types only.
+// Defines the interface of the API client. Types only.
 
 import type { Answer, Api, Input, JsonRoute } from "../contract/api.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "../contract/nodes.ts";
@@ -13,28 +13,29 @@ export type LogQuery = {
   readonly tail?: number;
   readonly since?: string;
 };
-/** Only if the record is still at this index; else `out_of_sequence`. */
+/** Applies the change only if the record is still at this index. Otherwise the call fails with `out_of_sequence`. */
 export type IfMatch = { readonly ifMatch?: number };
 
-/** `input` may be left out where nothing of it is needed. */
+/** `input` is optional if the route has no required input. */
 type Arguments<R extends JsonRoute> =
   Readonly<Record<never, never>> extends Input<R>
     ? [input?: Input<R>, options?: IfMatch]
     : [input: Input<R>, options?: IfMatch];
 
 /**
- * Asks an endpoint by its route: `client("GET /v1/services/{ref}", { ref: "shop_web" })`. Every call rejects with DavitError: the server's own, or
- * `unavailable`/`timeout` when it does not answer. Names, ids and unique prefixes are all right as `ref`.
+ * Calls an endpoint by its route: `client("GET /v1/services/{ref}", { ref: "shop_web" })`. A failed call rejects with
+ * DavitError: the server's error, or `unavailable` or `timeout` if the server does not respond. `ref` may be a name, an
+ * id or a unique id prefix.
  */
 export type Ask = <R extends JsonRoute>(route: R, ...rest: Arguments<R>) => Promise<Answer<R>>;
 
-/** What is no single JSON answer has a method of its own. */
+/** The API client. Endpoints that do not return a single JSON response have their own methods. */
 export interface DavitClient extends Ask {
   openapi(): Promise<Readonly<Record<string, unknown>>>;
-  /** A tar.gz archive of all that a coordinator needs to start. */
+  /** Downloads a tar.gz archive with all files that a coordinator needs to start. */
   backup(): Promise<Uint8Array>;
   join(request: JoinRequest, onProgress: (progress: JoinProgress) => void, signal?: AbortSignal): Promise<NodeView>;
-  /** Brings a node's agent to the coordinator's version. */
+  /** Upgrades a node's agent to the coordinator's version. */
   upgradeNode(
     ref: string,
     request: NodeUpgradeRequest,
@@ -47,40 +48,45 @@ export interface DavitClient extends Ask {
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;
-  /** The data of a volume as a tar archive; throws when it is cut off. */
+  /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */
   exportVolume(ref: string, query: { readonly node?: string }): AsyncIterable<Uint8Array>;
-  /** Resolves when all of the archive has arrived; the volume's `transfer` is there until it is in place. */
+  /**
+   * Resolves when the whole archive is uploaded. The volume's `transfer` field stays set until the data is in place.
+   */
   importVolume(
     ref: string,
     query: { readonly node?: string; readonly allowEmpty?: boolean },
     archive: AsyncIterable<Uint8Array>,
   ): Promise<VolumeView>;
-  /** Sends a layer or configuration from `offset` on. `sizeBytes` and `offset` count uncompressed bytes. */
+  /** Uploads an image layer or config, starting at `offset`. `sizeBytes` and `offset` count uncompressed bytes. */
   uploadBlob(
     blob: { readonly digest: string; readonly sizeBytes: number; readonly offset: number },
     gzipped: AsyncIterable<Uint8Array>,
   ): Promise<void>;
   serviceLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
-  /** Of one run, by its number; of the newest unless told. */
+  /** Streams the logs of the job run with the number `run` (default: the newest run). */
   jobLogs(ref: string, query?: LogQuery & { readonly run?: number }, signal?: AbortSignal): AsyncIterable<LogMessage>;
   accessLog(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   taskLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
-  /** The events of any stream as they are, for passing them on. */
+  /** Yields the raw events of any streaming endpoint, so that the caller can forward them. */
   follow<R extends keyof Api & `GET ${string}`>(
     route: R,
     input: Input<R>,
     signal?: AbortSignal,
   ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;
-  /** The progress of services (ids; a removed service is still followed by its id) on each change; ends when all are done. */
+  /**
+   * Yields the progress of the services on each change, until all are done. It takes ids, so that removed services can
+   * be followed too.
+   */
   progress(
     serviceIds: readonly string[],
     options?: { readonly waitMonitor?: boolean },
     signal?: AbortSignal,
   ): AsyncIterable<readonly ProgressView[]>;
   /**
-   * Events from now on, or after `since`; with `past` all that are kept, to an end. `type` is a prefix such as "task." With `reconnect` it
-   * goes on after a broken connection where it was.
+   * Yields new events, or the events after `since`. With `past` it yields all stored events and then ends. `type` is a
+   * prefix such as "task.". With `reconnect` it resumes after a broken connection.
    */
   events(
     options?: { readonly since?: number; readonly past?: true; readonly type?: string; readonly reconnect?: boolean },

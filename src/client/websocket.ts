@@ -1,5 +1,5 @@
-// The client's half of a websocket (RFC 6455) on a stream that was upgraded already: binary messages out, masked; messages in, pings
-// answered. Bun's own WebSocket can be opened on a URL only, and ours may come over SSH.
+// Implements a WebSocket client (RFC 6455) on an already upgraded stream: sends masked binary messages, receives
+// messages and answers pings. Bun's WebSocket needs a URL, but this stream may run over SSH.
 
 import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
@@ -15,11 +15,11 @@ export type WebSocketStream = {
 
 export type WebSocketEvents = {
   readonly onMessage: (bytes: Uint8Array) => void;
-  /** Once; empty when it was closed in order. */
+  /** Called once. `reason` is empty after a clean close. */
   readonly onClose: (reason: string) => void;
 };
 
-/** The headers that ask for a websocket. */
+/** Returns the request headers for a WebSocket upgrade. */
 export function upgradeHeaders(): Readonly<Record<string, string>> {
   return {
     connection: "Upgrade",
@@ -29,7 +29,9 @@ export function upgradeHeaders(): Readonly<Record<string, string>> {
   };
 }
 
-/** Speaks on an upgraded stream; `head`: bytes that came with the headers. */
+/**
+ * Starts the WebSocket protocol on an upgraded stream. `head` holds the bytes that arrived together with the headers.
+ */
 export function openWebSocket(socket: Duplex, head: Uint8Array, events: WebSocketEvents): WebSocketStream {
   let isClosed = false;
   const finish = (reason: string): void => {
@@ -95,7 +97,7 @@ class FrameDecoder {
   push(chunk: Uint8Array): void {
     this.#pending = Buffer.concat([this.#pending, chunk]);
     while (this.#take()) {
-      // one frame after the other
+      // decode until no complete frame is left
     }
   }
 
@@ -117,7 +119,7 @@ class FrameDecoder {
     return true;
   }
 
-  /** Control frames come between the parts of a message and are whole. */
+  /** Reassembles fragmented messages. Control frames may arrive between fragments and are never fragmented. */
   #deliver(isFinal: boolean, opcode: number, payload: Uint8Array): void {
     if (opcode >= OPCODE.close) {
       this.#receive(opcode, payload);

@@ -1,13 +1,13 @@
-// Prepares problems and warnings for people: those that only follow from an unset variable are left out, one that services share through an
-// anchor is reported once, and one in a value that an unset variable changed names the variable. Pure.
+// Prepares problems and warnings for display. It drops follow-up errors of failed interpolation, reports a problem in a
+// shared YAML anchor once, and names the unset variables behind a bad value. Pure.
 
 import type { VariableTrail } from "./tree/interpolate.ts";
 import { placeKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
 
-/** The most problems, or warnings, that are listed one by one. */
+/** The maximum number of problems (or warnings) that are listed individually. */
 const MAX_PROBLEMS = 500;
 
-/** Sorted, and no more than anyone reads. */
+/** Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. */
 export function reportedProblems(problems: readonly Problem[], trail: VariableTrail): readonly Problem[] {
   const reported = problems
     .filter((problem) => !isConsequence(problem, trail))
@@ -15,12 +15,12 @@ export function reportedProblems(problems: readonly Problem[], trail: VariableTr
   return reportedWarnings(reported);
 }
 
-/** Sorted, and no more than anyone reads. */
+/** Returns the warnings to display: sorted and limited to MAX_PROBLEMS. */
 export function reportedWarnings(warnings: readonly Problem[]): readonly Problem[] {
   return bounded(sortProblems(shared(warnings)));
 }
 
-/** Lines for people: a warning about many places is one line, with the first of them. */
+/** Formats warnings as lines. Warnings with the same message become one line, which shows the first location. */
 export function renderWarnings(warnings: readonly Problem[]): readonly string[] {
   return [...Map.groupBy(warnings, ({ message }) => message).values()].flatMap((group) => {
     const [first] = group;
@@ -30,7 +30,7 @@ export function renderWarnings(warnings: readonly Problem[]): readonly string[] 
   });
 }
 
-/** A value that could not be filled in is empty, and what is said of that is no news. */
+/** A value whose interpolation failed becomes empty. Further problems with that value are only follow-up errors. */
 function isConsequence(problem: Problem, { unfilled }: VariableTrail): boolean {
   if (unfilled.size === 0 || unfilled.has(problem)) return false;
   const place = placeKey(problem.at);
@@ -49,13 +49,16 @@ function withUnset(problem: Problem, { unset, unfilled }: VariableTrail): Proble
   return { ...problem, message: `${problem.message} (${names.join(", ")} ${names.length > 1 ? "are" : "is"} not set)` };
 }
 
-/** What is wrong with a line that has a space which nobody sees comes from that space, as a rule. */
+/** If the line contains a Unicode space that looks like a normal one, names that space. It is the usual cause. */
 function withSpace(problem: Problem, { spaces }: VariableTrail): Problem {
   const cause = spaces.get(problem.at.file)?.get(problem.at.line);
   return cause === undefined ? problem : { ...problem, message: `${cause} (${problem.message})` };
 }
 
-/** The same said of the same place by several users of an anchor. A fragment of the file's own is no place to look for. */
+/**
+ * Merges equal problems from several uses of one YAML anchor. Prefers the path of a use to the path of the x- field
+ * that defines the anchor.
+ */
 function shared(problems: readonly Problem[]): readonly Problem[] {
   const groups = Map.groupBy(problems, ({ at, message }) => `${placeKey(at)} ${message}`);
   return [...groups.values()].flatMap((group) => {
@@ -67,7 +70,7 @@ function shared(problems: readonly Problem[]): readonly Problem[] {
   });
 }
 
-/** Of a broken file with thousands of lines, not every line is reported. */
+/** Cuts the list at MAX_PROBLEMS, because a broken file can have thousands of problems. */
 function bounded(problems: readonly Problem[]): readonly Problem[] {
   const next = problems[MAX_PROBLEMS];
   if (next === undefined) return problems;

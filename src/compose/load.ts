@@ -1,4 +1,5 @@
-// Compose files to a stack, or to everything that is wrong with them. The files are read through a function, so that all else is pure.
+// Loads Compose files and returns a stack spec, or all problems found in them. Files are read through an injected
+// function, so the rest is pure.
 
 import { posix } from "node:path";
 import { MAX_SERVICES } from "../core/commands/check-spec.ts";
@@ -30,39 +31,42 @@ import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
 export type LoadInput = {
-  /** In the order of -f: later ones win. */
+  /** In the order of the -f options. Later files override earlier ones. */
   readonly files: readonly SourceFile[];
-  /** The project's directory, absolute: where relative paths begin. */
+  /** The absolute project directory. Relative paths are resolved against it. */
   readonly directory: string;
-  /** The environment of the command, over the values of .env. */
+  /** The values from .env, overridden by the environment of the command. */
   readonly variables: Variables;
-  /** The stack's name, over the file's own; without either, that of the directory. */
+  /** Overrides the stack name in the file. Without either, the directory name is used. */
   readonly name?: string;
   readonly profiles: readonly string[];
   readonly read: ReadFile;
-  /** Lower-case hex of SHA-256. */
+  /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
   readonly nextTick: NextTick;
-  /** Folders by their paths from the project's directory; absent: no stack has a volume for any. */
+  /**
+   * Checks whether a local folder, given relative to the project directory, already has a volume. If absent, no folder
+   * has one.
+   */
   readonly hasVolume?: HasVolume;
-  /** The code of functions; absent: a function is a problem. */
+  /** Looks up the bundled code of a function. If absent, each function is reported as a problem. */
   readonly bundle?: FindBundle;
 };
 
 export type Loaded = {
   /** Absent when there are problems. */
   readonly stack?: StackSpec;
-  /** What the services build, if anything; absent when there are problems. */
+  /** The images to build. Absent when there are problems. */
   readonly builds?: readonly BuildSpec[];
-  /** Where the values of the stack's own secrets come from; absent when there are problems. */
+  /** The sources of the stack's non-external secrets. Absent when there are problems. */
   readonly secrets?: readonly SecretSource[];
-  /** The merged file, all variables filled in; absent when it could not be read at all. */
+  /** The merged file with all variables interpolated. Absent when it could not be read at all. */
   readonly merged?: MapNode;
   readonly problems: readonly Problem[];
   readonly warnings: readonly Problem[];
 };
 
-/** Never throws for what a file holds. */
+/** Never throws because of file contents: errors are returned as problems. */
 export function loadStack(input: LoadInput): Loaded {
   const reader = new Reader(KNOWN_KEYS);
   const trail: VariableTrail = { unset: new Map(), unfilled: new Set(), spaces: new Map() };
@@ -151,7 +155,7 @@ function readStack(
   };
 }
 
-/** The default network is there for those who use it. */
+/** Drops the default network if no service uses it. */
 function neededNetworks(
   networks: readonly NetworkSpec[],
   services: readonly ServiceSpec[],
@@ -161,7 +165,7 @@ function neededNetworks(
   return networks.filter(({ name }) => used.has(name) || name !== `${stack}_default`);
 }
 
-/** The services at the top, as before there were versions. */
+/** Detects Compose file format 1, which has the services at the top level. */
 function isFirstVersion(merged: MapNode): boolean {
   const entries = named(merged).map(([, { node }]) => node);
   const isService = (node: ComposeNode): boolean =>
@@ -183,7 +187,7 @@ function finish(
   };
 }
 
-/** The project's name is a variable too. */
+/** Adds the stack name as the variable COMPOSE_PROJECT_NAME. */
 function projectOf({ directory, variables }: LoadInput, name: string): Project {
   return {
     directory,
@@ -205,13 +209,16 @@ function startOf({ files }: LoadInput): Place {
   return { file: files[0]?.name ?? "compose.yaml", line: 1, column: 1 };
 }
 
-/** --name, COMPOSE_PROJECT_NAME, the last file's `name:`, the directory's name; needed before anything else can be filled in. */
+/**
+ * Resolves the stack name, which interpolation needs. Precedence: --name, COMPOSE_PROJECT_NAME, `name:` of the last
+ * file, the directory name.
+ */
 function readName(reader: Reader, input: LoadInput, assembler: Assembler): string {
   const { name: given, files, directory, variables } = input;
   const chosen = given ?? variables.values["COMPOSE_PROJECT_NAME"] ?? "";
   const nodes = files.map((file) => written(get(assembler.parsed(file), "name")));
   const node = chosen === "" ? nodes.findLast((found) => found?.kind === "scalar") : undefined;
-  // a directory's name is made to fit, as Compose does; a name that somebody wrote is not
+  // Like Docker Compose, sanitize a directory name but not an explicit name.
   const fallback = posix
     .basename(directory)
     .toLowerCase()
@@ -229,7 +236,7 @@ function readName(reader: Reader, input: LoadInput, assembler: Assembler): strin
   return "stack";
 }
 
-/** Undefined when its variables cannot be filled in: that is said with all other problems of the file. */
+/** Returns undefined if interpolation fails. That error is reported later, with the other problems of the file. */
 function filledName(node: ComposeNode | undefined, { values }: Variables): string | undefined {
   if (node?.kind !== "scalar") return undefined;
   try {
@@ -239,7 +246,7 @@ function filledName(node: ComposeNode | undefined, { values }: Variables): strin
   }
 }
 
-/** A profile that nothing has is a slip of the command, and what it should have chosen is missing. */
+/** Warns about a profile that no service has. It is probably a typo, so the intended services would be missing. */
 function checkProfiles(reader: Reader, input: LoadInput, services: MapNode): void {
   const known = new Set([...services.entries.values()].flatMap(({ node }) => profilesOf(node)));
   for (const profile of input.profiles)

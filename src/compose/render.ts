@@ -1,5 +1,5 @@
-// The merged file as YAML again, for `davit stack config`: every variable filled in, and loading it gives the same stack; with
-// `explained`, each value says where it came from. Pure.
+// Renders the merged Compose file as YAML for `davit stack config`. All variables are interpolated, and loading the
+// output gives the same stack. `renderExplained` also shows where each value came from. Pure.
 
 import { Document, type Node, Pair, Scalar, stringify, YAMLMap, YAMLSeq } from "yaml";
 import {
@@ -14,23 +14,26 @@ import {
 } from "./tree/node.ts";
 
 const MAX_WRITTEN = 60;
-/** Texts that readers of YAML 1.1 would take for a date, a number or a boolean stand in quotes: 2024-01-01, 22:22, off. */
+/** Quotes strings that YAML 1.1 parsers would read as a date, a number or a boolean: 2024-01-01, 22:22, off. */
 const COMPATIBLE = { compat: "yaml-1.1" } as const;
 
-/** YAML of a merged file. `name`: the stack's, in case the file has none. */
+/** Renders a merged file as YAML. The stack name `name` is added if the file has none. */
 export function renderCompose(merged: MapNode, name: string): string {
   const settings = { ...COMPATIBLE, lineWidth: 0, aliasDuplicateObjects: false };
   return printable(stringify(plain(withName(merged, name)), settings));
 }
 
-/** The same with a comment at each value: "compose.yaml:4 ${TAG:-v1} (TAG from .env)". */
+/** Like `renderCompose`, with a comment after each value: "compose.yaml:4 ${TAG:-v1} (TAG from .env)". */
 export function renderExplained(merged: MapNode, name: string): string {
   const document = new Document(undefined, COMPATIBLE);
   document.contents = commented(withName(merged, name)) as typeof document.contents;
   return printable(document.toString({ lineWidth: 0 }));
 }
 
-/** Texts with control characters stand between double quotes, where each may be written by its number: a terminal would obey some of them. */
+/**
+ * Escapes control characters, which a terminal could interpret. They only occur in double-quoted strings, where \u
+ * escapes are valid.
+ */
 function printable(yaml: string): string {
   return yaml.replaceAll(
     /[\u007f-\u009f]/g,
@@ -53,7 +56,10 @@ function plain(node: ComposeNode): unknown {
   }
 }
 
-/** A dollar is doubled, since loading it again would read a variable; 1.10 and 012 stay what they are as texts. */
+/**
+ * Doubles each dollar sign so that reloading does not interpolate it. Numbers such as 1.10 and 012 become strings to
+ * keep their spelling.
+ */
 function valueOf(value: string | number | boolean | null, text: string): string | number | boolean | null {
   if (typeof value === "string") return value.replaceAll("$", "$$$$");
   return value === null || String(value) === text ? value : text;

@@ -1,4 +1,4 @@
-// Who may do what: tokens of users, and logins to registries.
+// Defines the API schemas and endpoints for user tokens and registry logins.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -28,9 +28,9 @@ const tokenRequestSchema = z
   .strictObject({
     name: z.string(),
     role: z.enum(["admin", "deployer", "viewer"]),
-    /** Binds a deployer to one stack. */
+    /** Limits a deployer token to one stack. */
     stack: optional(z.string()),
-    /** Absent: 90 days. */
+    /** Default: 90 days. */
     expiresInSeconds: optional(z.number()),
   })
   .openapi("TokenRequest");

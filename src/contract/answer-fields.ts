@@ -1,4 +1,5 @@
-// Fields that answers are made of. They have no limits, because nobody validates an answer on its way out.
+// Defines the basic field schemas of API responses. They have no limits, because responses are not validated at run
+// time.
 
 import { z } from "@hono/zod-openapi";
 

@@ -1,4 +1,4 @@
-// The whole API, one line for each noun.
+// Combines the endpoints of all contract modules, and derives the request and response types of each route.
 
 import type { z } from "@hono/zod-openapi";
 import * as access from "./access.ts";
@@ -40,20 +40,20 @@ const CONTRACT = {
 };
 export type Contract = typeof CONTRACT;
 
-/** Every endpoint by its name. */
+/** All endpoints, by name. */
 export const ENDPOINTS: ReadonlyMap<string, AnyEndpoint> = new Map(
   Object.entries<object>(CONTRACT).filter((entry): entry is [string, AnyEndpoint] => "route" in entry[1]),
 );
 
-/** Every endpoint by its route. */
+/** All endpoints, by route, such as "GET /v1/nodes". */
 export type Api = {
   readonly [
     Name in keyof Contract as Contract[Name] extends AnyEndpoint ? Contract[Name]["route"] : never
   ]: Contract[Name];
 };
-/** Routes that answer with JSON. */
+/** The routes that respond with JSON. */
 export type JsonRoute = { [R in keyof Api]: Api[R]["sends"] extends undefined ? R : never }[keyof Api];
-/** What a request is made of: parameters of the path and of the query side by side, and the body. */
+/** The input of a route: its path and query parameters in one object, and its body. */
 export type Input<R extends keyof Api> = ParamsOf<R> & QueryOf<Of<Api[R]["query"]>> & BodyOf<Api[R]["body"]>;
 type QueryOf<Query> = string extends keyof Query ? unknown : Query;
 type BodyOf<Body> = Body extends z.ZodType ? { readonly body: Of<Body> } : unknown;

@@ -1,4 +1,4 @@
-// Backups of volumes over HTTP.
+// Defines the API schemas and endpoints for volume backups.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -10,40 +10,40 @@ export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 
 export const volumeBackupSchema = z
   .object({
-    /** Where backups go. Absent: nowhere yet. */
+    /** The repository that stores the backups. Absent if none is set yet. */
     repository: optional(text),
-    /** The last backup: when it was made, its id, and how much data it has. Absent: there is none. */
+    /** The last backup: its time, its id (`snapshot`) and its size (`bytes`). Absent if there is none. */
     lastAt: optional(time),
     snapshot: optional(text),
     bytes: optional(whole),
-    /** When the next one is due. Absent: there is no schedule. */
+    /** When the next backup is due. Absent without a schedule. */
     nextAt: optional(time),
-    /** When a trial restore succeeded last. Absent: none has. */
+    /** When a test restore last succeeded. Absent if none has. */
     verifiedAt: optional(time),
-    /** What is done now, or waits. Absent: nothing. */
+    /** The operation that is running or waiting, if any. */
     run: optional(
       z.object({
         id: text,
         kind: backupOperationSchema,
         since: time,
-        /** It waits for more than an hour. */
+        /** Set if the operation has been waiting for more than an hour. */
         isOverdue: optional(z.literal(true)),
-        /** What it waited for last, or why the last try failed. */
+        /** Why the operation last had to wait, or why its last attempt failed. */
         message: optional(text),
       }),
     ),
-    /** What failed when it was done last. Absent: nothing. */
+    /** The kinds of operation whose last run failed. Absent if there are none. */
     failures: optional(z.array(z.object({ kind: backupOperationSchema, at: time, message: text }))),
   })
   .openapi("VolumeBackup");
-/** The backups of a volume as the API shows them. */
+/** The backup status of a volume in API responses. */
 export type VolumeBackupView = Of<typeof volumeBackupSchema>;
 
 const snapshotSchema = z
   .object({
     id: text,
     at: time,
-    /** It is from a failed backup, and lacks files that could not be read. */
+    /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
   })
   .openapi("VolumeSnapshot");

@@ -1,5 +1,5 @@
-// The container of a task: image, command, mounts, limits that the engine enforces, and its health check. Durations are milliseconds, sizes bytes.
-// An absent field means the default of the engine or of davit.
+// Defines the schema of a task's container: image, command, mounts, limits that the engine enforces, and health check.
+// Durations are in milliseconds and sizes in bytes. An absent field means the default of the engine or of davit.
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
@@ -11,11 +11,11 @@ const volumeMountSchema = z.strictObject({
   volume: text,
   target: text,
   readOnly: z.boolean(),
-  /** A new volume is not filled with what the image has at the target. */
+  /** Do not copy the image's files at the target path into a new volume. */
   noCopy: optional(z.boolean()),
   /** A directory inside the volume. */
   subpath: optional(text),
-  /** Each replica has a volume of its own: `<volume>.1`, `<volume>.2`. Absent: all have the same. */
+  /** Gives each replica its own volume: `<volume>.1`, `<volume>.2`. If absent, all replicas use the same volume. */
   perReplica: optional(z.literal(true)),
 });
 export type VolumeMount = Of<typeof volumeMountSchema>;
@@ -26,53 +26,56 @@ const bindMountSchema = z.strictObject({
   source: text,
   target: text,
   readOnly: z.boolean(),
-  /** A missing source is made, as an empty directory. */
+  /** Create a missing source as an empty directory. */
   createSource: optional(z.boolean()),
   propagation: optional(text),
 });
 export type BindMount = Of<typeof bindMountSchema>;
 
-/** A file whose contents travel with the stack, read-only in the container. */
+/** A file whose content is deployed with the stack and mounted read-only. */
 const configMountSchema = z.strictObject({
   kind: z.literal("config"),
   /** Id of the `ConfigFile`. */
   config: text,
-  /** What the file is called where it came from: for messages. */
+  /** The file's original name, for use in messages. */
   name: text,
   target: text,
-  /** Permission bits; owner and group as numbers, 0 unless given. */
+  /** Permission bits. `uid` and `gid` are numeric and default to 0. */
   mode: count,
   uid: optional(count),
   gid: optional(count),
 });
 export type ConfigMount = Of<typeof configMountSchema>;
 
-/** A folder whose files travel with the stack, read-only in the container. */
+/** A folder whose files are deployed with the stack and mounted read-only. */
 const folderMountSchema = z.strictObject({
   kind: z.literal("folder"),
   name: text,
   target: text,
-  /** Ids of the `ConfigFile`s that are its contents (core/model/folder-contents.ts), one after the other. */
+  /**
+   * Ids of the `ConfigFile`s that, concatenated in this order, hold the folder's contents (see
+   * core/model/folder-contents.ts).
+   */
   parts: texts,
 });
 export type FolderMount = Of<typeof folderMountSchema>;
 
-/** The value of a secret as a file, read-only in the container and in memory on the node. */
+/** A secret that is mounted as a read-only file. On the node, the mounted file is held in memory. */
 const secretMountSchema = z.strictObject({
   kind: z.literal("secret"),
   /** Full name of the secret. */
   secret: text,
-  /** Id of the value that it had when the service was deployed. The coordinator writes it. */
+  /** Id of the secret's value at the time of the deploy. The coordinator sets it. */
   value: optional(text),
   target: text,
-  /** Permission bits; owner and group as numbers, 0 unless given. */
+  /** Permission bits. `uid` and `gid` are numeric and default to 0. */
   mode: count,
   uid: optional(count),
   gid: optional(count),
 });
 export type SecretMount = Of<typeof secretMountSchema>;
 
-/** The value of a secret in an environment variable. */
+/** A secret that is passed as an environment variable. */
 const secretVariableSchema = z.strictObject({ variable: text, secret: text, value: optional(text) });
 
 const tmpfsMountSchema = z.strictObject({
@@ -80,7 +83,7 @@ const tmpfsMountSchema = z.strictObject({
   target: text,
   sizeBytes: optional(bytes),
   mode: optional(count),
-  /** Further options of the mount, as the engine takes them: exec, uid=1000. */
+  /** Additional mount options in the engine's syntax, such as `exec` or `uid=1000`. */
   options: optional(texts),
 });
 export type TmpfsMount = Of<typeof tmpfsMountSchema>;
@@ -95,25 +98,31 @@ const mountSchema = z.discriminatedUnion("kind", [
 ]);
 export type Mount = Of<typeof mountSchema>;
 
-/** Contents of a config, kept once however often they are mounted. */
+/** The content of a config. It is stored once, however often it is mounted. */
 export const configFileSchema = z.strictObject({
   /** SHA-256 of the contents in hex. */
   id: z.string().length(64),
-  /** Base64 of the contents, of at most MAX_CONFIG_BYTES. */
+  /** The content in base64. At most MAX_CONFIG_BYTES before encoding. */
   data: z.string().max(Math.ceil(MAX_CONFIG_BYTES / 3) * 4),
 });
 export type ConfigFile = Of<typeof configFileSchema>;
 
-/** A secret whose value comes with a stack. */
+/** A secret whose value is sent with the stack. */
 export const givenSecretSchema = z.strictObject({
-  /** Full name: `<stack>_<secret>` unless the file gives another. */
+  /** Full name: `<stack>_<secret>`, unless the Compose file sets another name. */
   name: text,
   labels: optional(textMap),
-  /** Base64 of the value, of less than MAX_SECRET_BYTES. What is a little larger is refused in words. */
+  /**
+   * The value in base64. It must be smaller than MAX_SECRET_BYTES. The schema's limit is looser, so that a slightly
+   * larger value gets a clear error message later.
+   */
   data: z.string().max(MAX_SECRET_BYTES * 2),
 });
 
-/** A command run inside a task's container, beside its main process. At least once: an agent that dies in the middle runs it again. */
+/**
+ * A command that runs in a task's container, beside its main process. It runs at least once: if the agent dies
+ * meanwhile, the command runs again.
+ */
 const hookSchema = z.strictObject({
   argv: texts.min(1),
   user: optional(text),
@@ -123,14 +132,14 @@ const hookSchema = z.strictObject({
 });
 export type Hook = Of<typeof hookSchema>;
 
-/** Devices that a driver of the engine provides, GPUs above all. */
+/** A request for devices that an engine driver provides, mainly GPUs. */
 const deviceRequestSchema = z.strictObject({
   driver: optional(text),
   /** -1 means all. */
   count: optional(z.int().min(-1)),
-  /** Instead of a count. */
+  /** Specific device IDs, as an alternative to `count`. */
   ids: optional(texts),
-  /** All of one inner list must be there. */
+  /** A list of alternatives: all capabilities of at least one inner list must be available. */
   capabilities: z.array(texts).max(MAX_ITEMS),
   options: textMap,
 });
@@ -141,7 +150,7 @@ const rateSchema = z.strictObject({ path: text, rate: count });
 export type DeviceRate = Of<typeof rateSchema>;
 const rates = z.array(rateSchema).max(MAX_ITEMS);
 
-/** Rates are bytes or operations a second for each device. */
+/** Block I/O limits. Rates are in bytes or operations per second, for each device. */
 const blkioSchema = z.strictObject({
   weight: optional(weight),
   weightDevices: optional(z.array(z.strictObject({ path: text, weight })).max(MAX_ITEMS)),
@@ -152,7 +161,7 @@ const blkioSchema = z.strictObject({
 });
 export type BlockIoLimits = Of<typeof blkioSchema>;
 
-/** Options handed to the engine as they are. */
+/** Options that are passed to the engine unchanged. */
 const runtimeSchema = z.strictObject({
   capAdd: optional(texts),
   capDrop: optional(texts),
@@ -188,7 +197,7 @@ const runtimeSchema = z.strictObject({
   cpuRealtimeRuntimeUs: optional(count),
   /** CPUs to run on, such as 0-3 or 0,2. */
   cpuset: optional(text),
-  /** Memory and swap together; -1 means swap without limit. */
+  /** Limit for memory plus swap. -1 means unlimited swap. */
   memorySwapBytes: optional(z.int().min(-1)),
   memorySwappiness: optional(count.max(100)),
 });
@@ -202,7 +211,7 @@ export const containerSchema = z.strictObject({
   /** Replaces the image's command. */
   command: optional(texts),
   env: textMap,
-  /** Variables whose values are secrets; absent: none. */
+  /** Environment variables whose values come from secrets. */
   secretEnv: optional(z.array(secretVariableSchema).max(MAX_ITEMS)),
   labels: textMap,
   mounts: z.array(mountSchema).max(MAX_ITEMS),
@@ -218,11 +227,17 @@ export const containerSchema = z.strictObject({
   openStdin: optional(z.boolean()),
   readOnly: optional(z.boolean()),
   logging: optional(z.strictObject({ driver: text, options: textMap })),
-  /** `host`: the node's own network; `none`: only loopback. Absent: an address of its own on the node's bridge. */
+  /**
+   * `host`: use the node's network. `none`: loopback only. If absent, the container gets its own address on the node's
+   * bridge.
+   */
   networkMode: optional(z.enum(["host", "none"])),
-  /** Run in the container one after the other once it has started; a failure fails the attempt. */
+  /** Hooks that run in order after the container has started. If one fails, the attempt fails. */
   postStart: optional(z.array(hookSchema).max(MAX_ITEMS)),
-  /** Run in the container before it is stopped, within `stopGraceMs`; not when it ends by itself. */
+  /**
+   * Hooks that run before the container is stopped, within `stopGraceMs`. They do not run if the container exits on its
+   * own.
+   */
   preStop: optional(z.array(hookSchema).max(MAX_ITEMS)),
   runtime: runtimeSchema,
 });
@@ -253,9 +268,9 @@ export const healthSchema = z.strictObject({
   timeoutMs: durationMs,
   /** Consecutive failures that make a task unhealthy. */
   retries: count,
-  /** Failures within it, before the first success, do not count. */
+  /** During this period, failures before the first success do not count. */
   startPeriodMs: durationMs,
-  /** Interval until the first success. */
+  /** The interval between checks until the first success. */
   startIntervalMs: durationMs,
 });
 export type HealthSpec = Of<typeof healthSchema>;

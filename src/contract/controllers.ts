@@ -1,4 +1,4 @@
-// The status of the coordinator's controllers, which do its background work.
+// Defines the status schema of the coordinator's controllers, which do its background work.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -10,7 +10,7 @@ export const controllerStatusSchema = z
     state: z.enum(["idle", "running", "stopped"]),
     /** Absent if the controller has not run yet. While one of its jobs waits for a retry, this is the failure of that job. */
     lastRun: optional(z.object({ at: time, ok: z.boolean(), error: optional(text) })),
-    /** Consecutive failures. Those that are shown on a volume, a node or an image are not counted. */
+    /** Number of consecutive failures. Failures that are reported on a volume, a node or an image do not count. */
     failures: whole,
   })
   .openapi("ControllerStatus");

@@ -1,18 +1,21 @@
-// What one endpoint is, written once: handlers are bound to it, the client is typed by it, and the OpenAPI document and docs/api.md are printed
-// from it. Its name is that of the constant that it is exported as.
+// Provides `endpoint()`, which defines an API endpoint. Handlers, the typed client, the OpenAPI document and
+// docs/api.md all derive from this one definition. An endpoint's name is the name of the constant that exports it.
 
 import { z } from "@hono/zod-openapi";
 
-/** Who may call: anybody, viewers, deployers, admins. */
+/** The access level that a caller needs: no token, or the role viewer, deployer or admin. */
 export type Access = "none" | "read" | "deploy" | "admin";
 type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
 /** Method and path, with parameters as `{ref}`. */
 export type Route = `${Method} /v1/${string}`;
-/** "/v1/services/{ref}" → { ref: string } */
+/** The path parameters of a route: "/v1/services/{ref}" → { ref: string } */
 export type ParamsOf<Path extends string> = Path extends `${string}{${infer Name}}${infer Rest}`
   ? { readonly [Key in Name]: string } & ParamsOf<Rest>
   : Readonly<Record<never, never>>;
-/** What an answer is that is not JSON: a stream of events, plain text, a gzipped archive, a tar archive of any size, a websocket. */
+/**
+ * The formats of non-JSON responses: server-sent events, plain text, a gzipped archive, a tar archive of any size, or a
+ * WebSocket.
+ */
 export type Sending = "events" | "text" | "archive" | "tar" | "socket";
 
 type Said<Params, Query, Body, Answer, Sends> = {
@@ -21,30 +24,33 @@ type Said<Params, Query, Body, Answer, Sends> = {
   readonly params?: z.ZodType<Params>;
   readonly query?: Query;
   readonly body?: Body;
-  /** Instead of JSON it takes a tar archive of any size, and reads it as it comes. */
+  /** The request body is a streamed tar archive of any size instead of JSON. */
   readonly takes?: "tar";
-  /** Absent: 204, or what `sends` says. */
+  /** The response schema. If absent, the response is 204 No Content, or has the format in `sends`. */
   readonly answer?: Answer;
   readonly status?: 201;
   readonly sends?: Sends;
-  /** It changes something that has an index, and keeps to If-Match. Any other change refuses the header. */
+  /**
+   * The endpoint changes a record that has an index (its ETag), and honours If-Match. Other write endpoints reject the
+   * header.
+   */
   readonly ifMatch?: true;
-  /** The answer depends on the state alone, or may be as old as the cache allows. */
+  /** The response may be cached, because it depends only on the state or may be slightly stale. */
   readonly isCached?: true;
-  /** The answer's index is sent as ETag. */
+  /** Send the `index` field of the response as the ETag header. */
   readonly etag?: true;
 };
 
 export type Endpoint<R extends Route, Query, Body, Answer, Sends> = {
   readonly route: R;
   readonly method: Method;
-  /** With parameters as `{ref}`. */
+  /** The path, with parameters as `{ref}`. */
   readonly path: string;
   readonly summary: string;
   readonly access: Access;
   readonly params: z.ZodType<ParamsOf<R>>;
   readonly query: Query;
-  /** Absent: it takes none. */
+  /** The schema of the request body, or undefined if the endpoint has none. */
   readonly body: Body;
   readonly takes: "tar" | undefined;
   readonly answer: Answer;
@@ -58,7 +64,7 @@ export type AnyEndpoint = Endpoint<Route, z.ZodType, z.ZodType | undefined, z.Zo
 
 const nothing = z.strictObject({});
 const name = z.string().min(1).max(260);
-/** What may stand in a path. */
+/** The schemas of the known path parameters. */
 const PARAMS: Readonly<Record<string, z.ZodType>> = {
   ref: z
     .string()
@@ -69,7 +75,7 @@ const PARAMS: Readonly<Record<string, z.ZodType>> = {
   host: name,
 };
 
-/** An endpoint. What is left out is empty. */
+/** Defines an endpoint. An omitted query, body or response is empty. */
 export function endpoint<
   const R extends Route,
   Query extends z.ZodType = typeof nothing,
@@ -101,7 +107,7 @@ export function endpoint<
   };
 }
 
-/** A switch in a query: 1, 0, true, false. */
+/** Returns the schema of an optional boolean query parameter: 1, 0, true or false. */
 export function flag(description: string) {
   return z.exactOptional(
     z
@@ -110,7 +116,7 @@ export function flag(description: string) {
   );
 }
 
-/** A whole number in a query. */
+/** Returns the schema of an optional query parameter that is a non-negative integer. */
 export function number(description: string) {
   return z.exactOptional(z.coerce.number().pipe(z.int().min(0)).openapi({ type: "integer", description }));
 }

@@ -1,10 +1,11 @@
-// Fields that the schemas of specifications are made of: each has a limit, so that no request is larger than what people write.
+// Defines the basic field schemas of specifications and requests. Strings and lists have size limits, so that a request
+// cannot be unreasonably large.
 
 import { z } from "@hono/zod-openapi";
 
-/** Longest text of one field: an argument or a variable may hold a small file, not a large one. */
+/** Maximum length of a string field. An argument or environment variable may hold a small file, but not a large one. */
 const MAX_TEXT = 131_072;
-/** Items in one list or map of a specification. */
+/** Maximum number of items in a list or map of a specification. */
 export const MAX_ITEMS = 1_000;
 
 export const text = z.string().max(MAX_TEXT);
@@ -14,7 +15,7 @@ export const count = z.int().min(0);
 export const durationMs = z.number().min(0);
 export const bytes = z.number().min(0);
 export const optional = z.exactOptional;
-/** A name, a host, an id. */
+/** A short non-empty string, such as a name, a host or an id. */
 export const short = z.string().min(1).max(255);
-/** Texts by name that are to change; null removes one. */
+/** Changes to a string map. A null value removes its key. */
 export const patchMap = z.record(z.string().max(1_024), z.union([z.string().max(131_072), z.null()]));

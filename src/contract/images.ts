@@ -1,4 +1,5 @@
-// Images that the cluster stores, over HTTP. A push has three steps: ask which blobs are missing, send those, and name the image.
+// Defines the API schemas and endpoints for images that are stored in the cluster. A push has three steps: ask which
+// blobs are missing, upload them, and register the image under a name.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -11,21 +12,21 @@ const stack = optional(z.string().min(1).max(255));
 const imageSchema = z
   .object({
     name: text,
-    /** The name means this image only in this stack. */
+    /** If set, the name refers to this image only within this stack. */
     stack: optional(text),
-    /** What services have in their specifications, and what engines call it. */
+    /** The image reference that service specifications and container engines use. */
     reference: text,
-    /** Of its manifest. */
+    /** The digest of the image's manifest. */
     digest: text,
     platform: text,
-    /** Uncompressed, with layers that other images have too. */
+    /** The uncompressed size, including layers that are shared with other images. */
     sizeBytes: whole,
-    /** False once the name means another image, or none. */
+    /** False once the name refers to another image or was removed. */
     isCurrent: z.boolean(),
-    /** False if the coordinator lacks layers, as after a restore. Nodes then get the image from each other. */
+    /** False if the coordinator lacks layers, for example after a restore. Nodes then get the image from each other. */
     isComplete: z.boolean(),
     pushedAt: time,
-    /** Names of the services that have it in a kept version. */
+    /** Names of the services that use the image in one of their stored versions. */
     services: z.array(text),
   })
   .openapi("Image");

@@ -1,4 +1,4 @@
-// HTTP routes, what they counted, and certificates.
+// Defines the API schemas and endpoints for ingress routes, their traffic statistics, and certificates.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time } from "./answer-fields.ts";
@@ -19,11 +19,11 @@ const ingressRouteSchema = z
     port: z.int(),
     /** `auto`, `internal`, `off`, or `certificate NAME`. */
     tls: text,
-    /** Absent without TLS. */
+    /** The state of the route's certificate. Absent without TLS. */
     certificate: optional(state),
-    /** Why the certificate could not be had, or not be renewed. */
+    /** Why the certificate could not be issued or renewed. */
     trouble: optional(text),
-    /** Names of the options that it has. */
+    /** Names of the options that are set on the route. */
     options: z.array(text),
     maintenance: z.boolean(),
   })
@@ -32,25 +32,28 @@ export type IngressRouteView = Of<typeof ingressRouteSchema>;
 
 const figuresSchema = z
   .object({
-    /** Answers by the first digit of their status, those that the proxy gave itself included; none for connections led by SNI. */
+    /**
+     * Response counts by the first digit of the status code, including responses that the proxy generated. Connections
+     * that are routed by SNI are not counted.
+     */
     answers: z.object({ "1": count, "2": count, "3": count, "4": count, "5": count }),
-    /** Requests that were led to the service; connections where they are led by SNI. */
+    /** Requests that were routed to the service. For routes by SNI, this counts connections. */
     requests: count,
     bytesIn: count,
     bytesOut: count,
-    /** Refused by an option of the route: users, allow, deny, rate limit, body limit. */
+    /** Requests that an option of the route rejected: users, allow, deny, rate limit or body limit. */
     rejected: count,
-    /** Tries to connect to a container, beyond the first of a request. */
+    /** Attempts to connect to a container, not counting the first attempt of each request. */
     retries: count,
     /** Requests for which no container could be reached. */
     unreached: count,
-    /** Answers that broke off or were no HTTP. */
+    /** Responses that were incomplete or not valid HTTP. */
     broken: count,
     /** Requests or connections that are open now. */
     open: count,
-    /** Mean of the last 1,024 requests until the first byte of the answer, in milliseconds. */
+    /** Mean time until the first byte of the response, over the last 1,024 requests. */
     firstByteMs: count,
-    /** Mean of the last 1,024 requests until the end of the answer, in milliseconds. */
+    /** Mean time until the end of the response, over the last 1,024 requests. */
     tookMs: count,
   })
   .openapi("IngressFigures");
@@ -58,21 +61,21 @@ export type IngressFigures = Of<typeof figuresSchema>;
 
 const ingressStatsSchema = z
   .object({
-    /** By name. */
+    /** Sorted by name. */
     services: z.array(
       z.object({
-        /** Full name. */
+        /** Full name of the service. */
         service: text,
         total: figuresSchema,
-        /** By name; those that answered. */
+        /** The nodes that answered, sorted by name. */
         nodes: z.array(z.object({ node: text, figures: figuresSchema })),
       }),
     ),
-    /** Nodes whose figures are not in it. */
+    /** The nodes whose statistics could not be collected. */
     missing: z.array(z.object({ node: text, reason: text })),
   })
   .openapi("IngressStats");
-/** What the ingress of all nodes has counted. */
+/** The traffic statistics of the ingress proxies of all nodes. */
 export type IngressStatsView = Of<typeof ingressStatsSchema>;
 
 const certificateSchema = z
@@ -80,7 +83,7 @@ const certificateSchema = z
     name: text,
     source: z.enum(["acme", "internal", "own"]),
     hosts: z.array(text),
-    /** `valid`: there is one; `waiting`: it is being asked for; `failing`: it could not be had. */
+    /** `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued. */
     state,
     issuer: optional(text),
     notBefore: optional(time),
@@ -99,7 +102,7 @@ export type AuthorityView = Of<typeof authoritySchema>;
 const certificateRequestSchema = z
   .strictObject({ certificatePem: z.string().max(131_072), keyPem: z.string().max(32_768) })
   .openapi("CertificateRequest");
-/** PEM texts. */
+/** A certificate and its private key, in PEM format. */
 export type CertificateRequest = Of<typeof certificateRequestSchema>;
 
 const maintenanceRequestSchema = z.strictObject({ on: z.boolean() }).openapi("Maintenance");

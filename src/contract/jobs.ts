@@ -1,4 +1,4 @@
-// Jobs and their runs over HTTP.
+// Defines the API schemas and endpoints for jobs and their runs.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -15,18 +15,21 @@ const runSchema = z
     state: z.enum(["running", "succeeded", "failed", "cancelled", "skipped"]),
     createdAt: time,
     endedAt: optional(time),
-    /** The time of its schedule, and how many earlier ones it stands for. */
+    /**
+     * The run's scheduled time. `missed` is the number of earlier scheduled runs that were missed and that this run
+     * replaces.
+     */
     tickAt: optional(time),
     missed: optional(whole),
     message: text,
-    /** Tasks that completed, and how many are to. */
+    /** The number of completed tasks. `wanted` is the number that must complete. */
     completed: whole,
     wanted: whole,
   })
   .openapi("Run");
 export type RunView = Of<typeof runSchema>;
 
-/** A service that ends, with where its runs stand. */
+/** The fields that the list view and the detail view of a job share. */
 const jobFields = {
   id: text,
   index: whole,
@@ -35,23 +38,23 @@ const jobFields = {
   image: text,
   mode: modeSchema,
   schedule: optional(z.object({ cron: text, timezone: text })),
-  /** Full names of the jobs that it runs after. */
+  /** Full names of the jobs that this job runs after. */
   after: z.array(text),
   suspended: z.boolean(),
   nextRunAt: optional(time),
   lastRun: optional(runSchema),
-  /** Numbers of the runs under way. */
+  /** The numbers of the runs in progress. */
   active: z.array(whole),
 } as const;
 
 const jobSchema = z.object(jobFields).openapi("Job");
-/** A service that ends, with where its runs stand. */
+/** A job (a service that runs to completion) and the state of its runs. */
 export type JobView = Of<typeof jobSchema>;
 
 const jobDetailSchema = z
   .object({
     ...jobFields,
-    /** Kept runs, the newest first. */
+    /** The stored runs, newest first. */
     runs: z.array(runSchema),
     spec: jobSpecSchema,
   })

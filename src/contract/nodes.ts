@@ -1,4 +1,4 @@
-// Nodes over HTTP: what is shown of them, and how hosts join, are changed and leave.
+// Defines the API schemas and endpoints for nodes: listing, joining, updating and removing them.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -18,18 +18,33 @@ const nodeSchema = z
     name: text,
     address: text,
     availability,
-    /** Of a draining node: when what is still there ends. */
+    /** For a draining node: the deadline at which its remaining tasks are stopped. */
     drainUntil: optional(time),
     presence: z.enum(["ready", "silent", "lost", "joining", "confirmed dead"]),
-    /** A sentence when something is wrong: not in contact, what was tried and what it said; else what is wrong with its network. */
+    /**
+     * Describes the node's problem, if any. For a disconnected node: the connection attempts and their errors.
+     * Otherwise: an engine or network problem.
+     */
     message: text,
-    /** Why its container engine cannot be used, and what to do. Absent while the engine answers, and while the node is not in contact. */
+    /**
+     * Why the node's container engine cannot be used, and what to do. Absent while the engine answers, and while the
+     * node is disconnected.
+     */
     engineTrouble: optional(text),
-    /** It is not in contact because its agent does not work with this coordinator: `davit upgrade` solves that. */
+    /**
+     * Set if the node is disconnected because its agent is incompatible with this coordinator. `davit upgrade` fixes
+     * that.
+     */
     needsUpgrade: optional(z.literal(true)),
-    /** It refuses this coordinator, because it has followed another one: the message, with the command that repairs it. */
+    /**
+     * Set if the node refuses this coordinator because it has followed another one. The message includes the command
+     * that fixes it.
+     */
     refusal: optional(text),
-    /** It has had routes for longer than a stop by choice waits, and did not apply them. */
+    /**
+     * True if the node has not applied its routes (its network configuration) within the time that a graceful stop
+     * waits for that.
+     */
     routesStale: z.boolean(),
     unseenSince: optional(time),
     labels: labelsSchema,
@@ -38,18 +53,18 @@ const nodeSchema = z
     kernel: text,
     engineVersion: text,
     agentVersion: text,
-    /** What its agent knows, as in VersionView; absent is 1. */
+    /** The protocol version of the node's agent, as in VersionView. Absent means 1. */
     protocol: optional(whole),
     bootId: text,
     subnet: text,
-    /** Its own address on the mesh. */
+    /** The node's address inside the mesh. */
     meshAddress: text,
-    /** Where other nodes reach its mesh: "203.0.113.7:51820". */
+    /** The address at which other nodes connect to this node's mesh interface, such as "203.0.113.7:51820". */
     meshEndpoint: text,
     hostKeyFingerprint: text,
     agentKey: text,
     resources: amountsSchema,
-    /** Ids of named resources, where a user gave them. */
+    /** The IDs of generic resources, if a user configured them by ID. */
     genericIds: optional(z.record(z.string(), z.array(z.string()))),
     reservedByTasks: amountsSchema,
     measured: optional(
@@ -70,24 +85,24 @@ const peerCheckSchema = z
   .object({
     from: text,
     to: text,
-    /** What the other node is sent to, outside of the mesh. */
+    /** The address outside the mesh to which packets for the other node are sent. */
     endpoint: text,
     verdict: z.enum(["good", "poor", "bad"]),
-    /** What is wrong, and what to do; empty when nothing is. */
+    /** The problem that was found; `wayOut` is the hint for it. Both are empty if there is no problem. */
     problem: text,
     wayOut: text,
-    /** Milliseconds there and back, the median; absent when nothing came back. */
+    /** The median round-trip time. Absent if no reply arrived. */
     latencyMs: optional(z.number()),
-    /** Share of small packets that did not come back, 0–1. */
+    /** The fraction of small packets that got no reply, from 0 to 1. */
     loss: z.number(),
-    /** Bytes of the largest packets, and whether they arrive. */
+    /** The size in bytes of the largest packets. `carriesFullPackets` says whether they arrive. */
     mtu: whole,
     carriesFullPackets: z.boolean(),
-    /** Of one connection, one way; absent unless it was asked for and worked. */
+    /** The one-way throughput of a single connection. Absent unless it was requested and the measurement succeeded. */
     bitsPerSecond: optional(z.number()),
   })
   .openapi("PeerCheck");
-/** The way from one node to another through the mesh, as it was measured just now. */
+/** The result of measuring the mesh connection from one node to another. */
 export type PeerCheckView = Of<typeof peerCheckSchema>;
 
 const removedNodeSchema = z
@@ -96,24 +111,24 @@ const removedNodeSchema = z
     name: text,
     address: text,
     removedAt: z.iso.datetime(),
-    /** `cleaning`: the agent and containers may still be on the host, which is cleaned when it answers. */
+    /** `cleaning`: the agent and containers may still be on the host. They are removed when the host is reachable. */
     state: z.enum(["clean", "cleaning", "given_up"]),
-    /** Why the host is not clean yet; empty when it is. */
+    /** Why the host is not cleaned up yet. Empty if it is. */
     message: text,
     /** Names of volumes whose data is on its host. */
     volumes: z.array(text),
   })
   .openapi("RemovedNode");
-/** A removed node that davit still remembers. */
+/** A removed node of which davit still keeps a record. */
 export type RemovedNodeView = Of<typeof removedNodeSchema>;
 
 const joiningHostSchema = z
   .object({
     address: text,
-    /** If the user chose one. */
+    /** The node name, if the user chose one. */
     name: optional(text),
     startedAt: time,
-    /** What is being done on it now: several steps run at once. */
+    /** The steps in progress. Several can run at once. */
     steps: z.array(z.object({ step: text, message: text })),
   })
   .openapi("JoiningHost");
@@ -124,31 +139,34 @@ const port = z.int().min(1).max(65_535);
 
 const meshEndpoint = z.strictObject({ host: short, port: optional(port) });
 
-/** A private key of 16,384 bits is 13 KB. */
+/** A private key in PEM format. Even a key of 16,384 bits takes only 13 KB. */
 const pem = z.string().max(32_768);
 
 const joinRequestSchema = z
   .strictObject({
-    /** Already resolved from ~/.ssh/config by the caller. */
+    /** The SSH login. The client has already resolved it with ~/.ssh/config. */
     user: short,
     host: short,
     port,
     name: optional(short),
     labels: optional(z.record(z.string(), z.string())),
-    /** Where other nodes reach its mesh; absent: at its address. */
+    /** The address at which other nodes connect to this node's mesh interface. Default: the node's SSH host. */
     meshEndpoint: optional(meshEndpoint),
-    /** PEM texts of private keys, decrypted; used for the join, kept nowhere. */
+    /** Decrypted private keys in PEM format. They are used for the join and never stored. */
     identities: z.array(pem).max(20),
     /** Path of an ssh-agent's socket on the coordinator's machine. */
     agentSocket: optional(z.string().max(255)),
     identitiesOnly: optional(z.boolean()),
     jump: z.array(z.strictObject({ user: short, host: short, port })).max(8),
-    /** OpenSSH known-hosts lines that the caller already trusts for host and hops. */
+    /** OpenSSH known_hosts lines that the client already trusts, for the host and its jump hosts. */
     knownHosts: z.array(z.string().max(32_768)).max(10_000),
-    /** Accept an unknown host key (it is shown and pinned); a changed key is always refused. */
+    /** Accept an unknown host key, which is then shown and pinned. A changed key is always refused. */
     acceptNewHostKey: z.boolean(),
     sudoPassword: optional(z.string().max(1_024)),
-    /** The host was a node of another davit cluster that no longer exists: what that left is removed, but for its volumes. */
+    /**
+     * Take over a host that was a node of another davit cluster that no longer exists. That cluster's leftovers are
+     * removed, except its volumes.
+     */
     takeOver: optional(z.boolean()),
   })
   .openapi("JoinRequest");
@@ -156,7 +174,7 @@ export type JoinRequest = Of<typeof joinRequestSchema>;
 
 const nodeUpgradeSchema = z
   .strictObject({
-    /** For agents that cannot be upgraded through themselves; absent: the cluster's own key is enough. */
+    /** An SSH login for agents that cannot upgrade themselves. If absent, the cluster's own key is used. */
     login: optional(
       z.strictObject({
         user: short,
@@ -166,13 +184,18 @@ const nodeUpgradeSchema = z
         sudoPassword: optional(z.string().max(1_024)),
       }),
     ),
-    /** To the version that the coordinator had before its last upgrade; absent: to the coordinator's own. */
+    /**
+     * Go back to the version that the coordinator had before its last upgrade. Default: the coordinator's current
+     * version.
+     */
     previous: optional(z.boolean()),
   })
   .openapi("NodeUpgradeRequest");
 export type NodeUpgradeRequest = Of<typeof nodeUpgradeSchema>;
 
-/** How a user logs in to a node: the way there and its host key are known since the join. Kept nowhere. */
+/**
+ * A user's SSH credentials for a node. They are never stored. The node's address and host key are known from the join.
+ */
 export type NodeLogin = NonNullable<NodeUpgradeRequest["login"]>;
 
 export type JoinProgress = {
@@ -184,16 +207,19 @@ export type JoinProgress = {
 
 export type JoinResult = { readonly node: NodeView } | { readonly problem: Problem };
 
-/** A week: who waits longer has forgotten it. */
+/** The longest drain deadline: one week. A user would forget a longer one. */
 const MAX_DRAIN_MS = 7 * 86_400_000;
 
 const nodePatchSchema = z
   .strictObject({
     name: optional(z.string()),
     availability: optional(z.enum(["active", "pause", "drain"])),
-    /** With availability `drain`: after so many milliseconds what is still there ends, whether or not it runs elsewhere. */
+    /**
+     * With availability `drain`: after this time the node's remaining tasks are stopped, even if they have no
+     * replacement.
+     */
     drainDeadlineMs: optional(z.int().min(1).max(MAX_DRAIN_MS)),
-    /** How many of named resources the node has, or which by their ids; null takes one away. */
+    /** Generic resources by name, each as a count or a list of IDs. A null value removes the resource. */
     generic: optional(
       z.record(
         z.string().max(64),
@@ -202,11 +228,13 @@ const nodePatchSchema = z
     ),
     labels: optional(patchMap),
     address: optional(z.strictObject({ host: short, port })),
-    /** Where other nodes reach its mesh; null: at its address again. */
+    /**
+     * The address at which other nodes connect to this node's mesh interface. Null resets it to the node's SSH host.
+     */
     meshEndpoint: optional(z.union([meshEndpoint, z.null()])),
   })
   .openapi("NodePatch");
-/** What can be changed on a node. A label with the value null is removed. */
+/** The changes to apply to a node. A label with the value null is removed. */
 export type NodePatch = Of<typeof nodePatchSchema>;
 
 export const listNodes = endpoint("GET /v1/nodes", {

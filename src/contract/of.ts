@@ -1,8 +1,8 @@
-// The type that a schema stands for. Each shape of the API is written once, as a schema; its type is read off it here.
+// Derives TypeScript types from schemas, so that each data structure of the API is defined only once.
 
 import type { z } from "@hono/zod-openapi";
 
-/** What a schema gives; nothing of it can be changed. */
+/** The deeply readonly output type of a schema. */
 export type Of<Schema extends z.ZodType> = Frozen<z.output<Schema>>;
 
 type Frozen<T> = unknown extends T

@@ -1,5 +1,5 @@
-// What the API answers when something went wrong: problem+json of RFC 9457, with a stable code and a hint. `wayOut` is the first name of
-// `hint`, which programs may still read.
+// Defines the API's error response: problem+json (RFC 9457) with a stable code and a hint. `wayOut` is the former name
+// of `hint` and is still sent for clients that read it.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, whole } from "./answer-fields.ts";
@@ -13,9 +13,9 @@ export const problemSchema = z
     type: text,
     title: text,
     status: whole,
-    // a text in the document, so that a client of today takes a code of tomorrow
+    // A plain string in the OpenAPI document, so that existing clients accept codes that are added later.
     code: z.string() as unknown as z.ZodType<ErrorCode>,
-    /** What exactly is wrong, where a program can do something about it. */
+    /** The specific cause, for errors that a client can react to. */
     kind,
     detail: text,
     hint: optional(text),
@@ -25,7 +25,7 @@ export const problemSchema = z
         z.object({
           where: optional(text),
           kind,
-          /** The name of the node that the host already is. */
+          /** If the host has already joined: its node name. */
           node: optional(text),
           message: text,
           hint: optional(text),

@@ -1,4 +1,4 @@
-// Rollouts over HTTP, and the history of a service's versions.
+// Defines the API schemas and endpoints for rollouts and for a service's version history.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -18,22 +18,22 @@ const rolloutSchema = z
     toVersion: whole,
     strategy: z.enum(["rolling", "canary", "blue-green", "rollback"]),
     state,
-    /** The state that it is in, or was paused in. */
+    /** The same as `state`, except that a paused rollout shows the state in which it was paused. */
     phase: state,
     isUnderWay: z.boolean(),
-    /** It goes on when somebody promotes it. */
+    /** True if the rollout continues only when a user promotes it. */
     waitsForPromotion: z.boolean(),
     message: text,
     progress: optional(z.object({ done: whole, of: whole })),
     startedAt: time,
     completedAt: optional(time),
-    /** When it promotes itself, if its new tasks stay healthy. */
+    /** When the rollout is promoted automatically, provided that its new tasks stay healthy. */
     promotesAt: optional(time),
-    /** Until then the old set is kept for a way back. */
+    /** The time until which the old tasks are kept for a rollback. */
     keptUntil: optional(time),
   })
   .openapi("Rollout");
-/** The last change of a service that was changed since its first deploy. */
+/** The latest rollout of a service. A first deploy does not count. */
 export type RolloutView = Of<typeof rolloutSchema>;
 
 const versionSchema = z.object({
@@ -45,11 +45,11 @@ const versionSchema = z.object({
   reason: optional(text),
   createdAt: time,
   outcome: optional(z.object({ state, message: text, at: time })),
-  /** The kept version before, which `changes` tells the difference from. */
+  /** The previous stored version. `changes` lists the differences from it. */
   comparedTo: optional(whole),
   changes: z.array(text),
 });
-/** A kept version of a service: who made it, what for, and what became of it. */
+/** A stored version of a service: who created it and why, and the outcome of its rollout. */
 export type VersionHistoryView = Of<typeof versionSchema>;
 
 const rolloutDetailSchema = z
@@ -57,7 +57,7 @@ const rolloutDetailSchema = z
     service: text,
     serviceId: text,
     rollout: optional(rolloutSchema),
-    /** The newest first. */
+    /** Newest first. */
     versions: z.array(versionSchema),
   })
   .openapi("RolloutDetail");

@@ -1,4 +1,5 @@
-// Secrets over HTTP: names, and who uses them. No answer has a value.
+// Defines the API schemas and endpoints for secrets. Responses contain names and the services that use a secret, but
+// never a value.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -10,13 +11,13 @@ const secretSchema = z
   .object({
     id: text,
     name: text,
-    /** The stack whose file declares it; absent for one that stacks share. */
+    /** The stack whose Compose file declares the secret. Absent for a secret that stacks share. */
     stack: optional(text),
     labels: optional(z.record(text, text)),
     createdAt: time,
-    /** When its value changed last. */
+    /** When the value last changed. */
     updatedAt: time,
-    /** Names of the services that have it. */
+    /** Names of the services that use the secret. */
     services: z.array(text),
     index: whole,
   })
@@ -27,7 +28,7 @@ const secretRequestSchema = z
   .strictObject({
     /** The value in base64, less than 500 KB. */
     data: givenSecretSchema.shape.data,
-    /** Changes the value of one that exists. */
+    /** Replace the value if the secret already exists. */
     replace: optional(z.boolean()),
   })
   .openapi("SecretRequest");

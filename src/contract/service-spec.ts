@@ -1,5 +1,6 @@
-// What a user asks for: the specification of a stack and its services. Durations are milliseconds, sizes bytes, CPUs a fraction of cores. Unknown
-// fields are refused by name, never dropped. What values mean is checked in core/commands; after that a specification is trusted.
+// Defines the specification (the desired state) of a stack and its services. Durations are in milliseconds, sizes in
+// bytes and CPUs in cores. Unknown fields are rejected by name, never ignored. core/commands validates the values;
+// after that, a specification is trusted.
 
 import { z } from "@hono/zod-openapi";
 import { configFileSchema, containerSchema, givenSecretSchema, healthSchema } from "./container.ts";
@@ -27,14 +28,20 @@ export type PortProtocol = Of<typeof protocol>;
 
 export const portSchema = z.strictObject({
   target: z.int(),
-  /** Range of host ports; equal ends for a single one. The service has one of it on every node; with mode host each task one on its own. */
+  /**
+   * The range of host ports; `from` equals `to` for a single port. In mode `ingress` the service gets one port of the
+   * range on all nodes. In mode `host` each task gets one on its node.
+   */
   published: z.strictObject({ from: z.int(), to: z.int() }),
   protocol,
-  /** `ingress`: every node answers, in the kernel. `host`: the engine binds it on the task's node. */
+  /**
+   * `ingress`: every node accepts connections and balances them in the kernel. `host`: the engine binds the port on the
+   * task's node.
+   */
   mode: z.enum(["ingress", "host"]),
   /** Host address to bind; absent means all. */
   hostIp: optional(text),
-  /** By which SRV records tell it, in lower case: "http" for `_http._tcp.web`. Absent: none. */
+  /** The port's names in DNS SRV records, in lower case: "http" for `_http._tcp.web`. */
   names: optional(z.array(text).max(MAX_ITEMS)),
 });
 export type PortSpec = Of<typeof portSchema>;
@@ -49,7 +56,7 @@ export type ResourceAmounts = Of<typeof amountsSchema>;
 const resourcesSchema = z.strictObject({
   /** 0 means no limit. */
   limits: z.strictObject({ cpus: z.number().min(0), memoryBytes: bytes, pids: count }),
-  /** What scheduling counts; 0 means nothing reserved. */
+  /** The resources that the scheduler reserves for each task. 0 means no reservation. */
   reservations: amountsSchema,
 });
 export type ResourceSpec = Of<typeof resourcesSchema>;
@@ -58,36 +65,45 @@ const constraintSchema = z.strictObject({
   /** One of node.id, node.hostname, node.role, node.platform.os, node.platform.arch, node.ip, node.labels.K, engine.labels.K. */
   attribute: text,
   operator: z.enum(CONSTRAINT_OPERATORS),
-  /** A pattern for == and !=, patterns separated by ", " for in and notin, a decimal number for comparisons, else empty. */
+  /**
+   * For == and !=, a pattern. For in and notin, patterns separated by ", ". For comparisons, a decimal number.
+   * Otherwise empty.
+   */
   value: text,
 });
 export type Constraint = Of<typeof constraintSchema>;
 export type ConstraintOperator = Constraint["operator"];
 
-/** Nodes with tasks of a service, by its full name. Required: nothing else will do; else preferred. */
+/** Selects the nodes that run tasks of a service (full name). If `required` is false, the rule is only a preference. */
 const affinitySchema = z.strictObject({ service: text, required: z.boolean() });
 export type Affinity = Of<typeof affinitySchema>;
 const affinities = z.array(affinitySchema).max(MAX_ITEMS);
 
 const placementSchema = z.strictObject({
   constraints: z.array(constraintSchema).max(MAX_ITEMS),
-  /** Attributes to spread over, the widest first. */
+  /** Node attributes to spread tasks over, from the coarsest to the finest. */
   spreadOver: texts,
-  /** 0 means no maximum. */
+  /** Maximum number of tasks per node. 0 means no limit. */
   maxPerNode: count,
-  /** `os/arch` texts of which one must match; empty means any. */
+  /** Allowed platforms, as `os/arch`. Empty means any. */
   platforms: texts,
-  /** On nodes that have tasks of these services. */
+  /** Place tasks on nodes that run tasks of these services. */
   affinity: optional(affinities),
-  /** On nodes that have no task of these services. */
+  /** Place tasks on nodes that run no task of these services. */
   antiAffinity: optional(affinities),
-  /** Full name of a replicated service: each slot goes where that service's slot of the same number is. */
+  /**
+   * Co-location: the full name of a replicated service. Each slot is placed on the same node as that service's slot
+   * with the same number.
+   */
   with: optional(text),
-  /** 0–MAX_PRIORITY; absent is 0. Services of higher priority are placed first. */
+  /** From 0 (the default) to MAX_PRIORITY. Services with a higher priority are placed first. */
   priority: optional(count),
-  /** Its waiting tasks may end tasks of lower priority. */
+  /** The service's waiting tasks may evict tasks of lower priority. */
   preempt: optional(z.boolean()),
-  /** Which of the nodes that can take a task is best: the emptiest, or the fullest that still has room. Absent is `spread`. */
+  /**
+   * How eligible nodes are ranked. `spread` (the default) prefers the emptiest node; `binpack` prefers the fullest that
+   * still has room.
+   */
   strategy: optional(z.enum(PLACEMENT_STRATEGIES)),
 });
 export type PlacementSpec = Of<typeof placementSchema>;
@@ -95,11 +111,11 @@ export type PlacementStrategy = NonNullable<PlacementSpec["strategy"]>;
 
 const restartSchema = z.strictObject({
   condition: z.enum(["any", "on-failure", "none"]),
-  /** The first wait; it doubles with each attempt up to RESTART_DELAY_MAX_MS. */
+  /** The delay before the first restart. It doubles with each attempt, up to RESTART_DELAY_MAX_MS. */
   delayMs: durationMs,
-  /** Attempts after the first within `windowMs` before the task counts as exhausted; 0 means without end. */
+  /** Maximum number of restarts within `windowMs`; after that, the task has exhausted its retries. 0 means no limit. */
   maxAttempts: count,
-  /** 0 means since the task was made. */
+  /** The period in which restarts are counted. 0 means the task's whole lifetime. */
   windowMs: durationMs,
 });
 export type RestartPolicy = Of<typeof restartSchema>;
@@ -107,7 +123,7 @@ export type RestartPolicy = Of<typeof restartSchema>;
 const attachmentSchema = z.strictObject({ network: text, aliases: texts });
 export type NetworkAttachment = Of<typeof attachmentSchema>;
 
-/** All that a running task depends on: a change here replaces tasks, a change elsewhere does not. */
+/** All settings that a running task depends on. Changing the template replaces tasks; other changes do not. */
 const templateSchema = z.strictObject({
   container: containerSchema,
   resources: resourcesSchema,
@@ -116,36 +132,45 @@ const templateSchema = z.strictObject({
   health: healthSchema,
   ports: z.array(portSchema).max(MAX_ITEMS),
   networks: z.array(attachmentSchema).max(MAX_ITEMS),
-  /** How long a task without a health check must run to count as healthy. 1,000: not set, it is ready when it listens on its ports. */
+  /**
+   * How long a task without a health check must run to count as healthy. The value 1,000 stands for "not set": the task
+   * is then ready when it listens on its ports.
+   */
   settleMs: durationMs,
-  /** `stop`: never two of a slot, so a node that nobody confirms stops its own. Refused at the edge until nodes have a fence. */
+  /**
+   * With `stop`, a node stops its tasks when its lease is not renewed, so that a slot never runs twice. `stop` is
+   * rejected as input until nodes have a watchdog that enforces it.
+   */
   onLeaseLost: z.enum(["keep", "stop"]),
-  /** Of `stop` only: for how long a node runs it without being confirmed; absent: DEFAULT_OWN_LEASE_MS. */
+  /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal. Default: 60 s. */
   leaseMs: optional(durationMs),
 });
 export type TaskTemplate = Of<typeof templateSchema>;
 
-/** A cron rule of five fields, or six with seconds first, in a time zone of the IANA database. */
+/** A cron expression of five fields (or six, with seconds first) and an IANA time zone. */
 const scheduleSchema = z.strictObject({ cron: text, timezone: text });
 export type JobSchedule = Of<typeof scheduleSchema>;
 
 export const jobSpecSchema = z.strictObject({
   schedule: optional(scheduleSchema),
-  /** Full names of jobs: this one runs when all have succeeded since its last run. Never together with a schedule. */
+  /**
+   * Full names of other jobs. This job runs when all of them have succeeded since its last run. Cannot be combined with
+   * a schedule.
+   */
   after: texts,
-  /** What happens when a run is due while another is under way. */
+  /** The concurrency policy, for a run that is due while another is in progress. */
   overlap: z.enum(["forbid", "allow", "replace"]),
-  /** How late a run may begin; a tick that is later is skipped. */
+  /** How long after its scheduled time a run may still start. A later run is skipped. */
   startingDeadlineMs: durationMs,
   /** A run that takes longer fails; 0 means no limit. */
   timeoutMs: durationMs,
-  /** Ended runs that are kept, with their containers' logs. */
+  /** How many ended runs are kept, with their containers' logs. */
   keptRuns: count,
 });
 export type JobSpec = Of<typeof jobSpecSchema>;
 export type Overlap = JobSpec["overlap"];
 
-/** Who may call, and which ports inside. */
+/** A service that may connect, and the container ports that it may use. */
 const callerSchema = z.strictObject({
   /** Full name of a service. */
   from: text,
@@ -153,43 +178,48 @@ const callerSchema = z.strictObject({
 });
 export type AllowedCaller = Of<typeof callerSchema>;
 
-/** How a service is reached. What is absent is as usual. A change of it replaces no task. */
+/** How other services reach a service. Absent fields mean the defaults. Changing these settings replaces no task. */
 const reachSchema = z.strictObject({
-  /** More names by which services of its networks reach it. */
+  /** Additional DNS names for the service on its networks. */
   names: optional(texts),
-  /** No address of its own: its names lead to its tasks. */
+  /** With `dnsrr`, the service has no virtual IP, and its names resolve to the addresses of its tasks. */
   endpointMode: optional(z.literal("dnsrr")),
-  /** One client always at the same task, as long as that one is there; else at random. */
+  /**
+   * With `client`, a client always reaches the same task while that task exists. If absent, tasks are chosen at random.
+   */
   balance: optional(z.literal("client")),
-  /** How long open connections may go on when a task of it is stopped by choice: 0–MAX_DRAIN_MS. */
+  /** How long open connections may continue when a task is stopped deliberately. From 0 to MAX_DRAIN_MS. */
   drainMs: optional(durationMs),
-  /** Only these may call, and only these ports; absent: every member of its networks, every port. */
+  /**
+   * Only these services may connect, and only to the listed ports. If absent, all members of the service's networks may
+   * connect to any port.
+   */
   policy: optional(z.array(callerSchema).max(MAX_ITEMS)),
 });
 export type ReachSpec = Of<typeof reachSchema>;
 
 const dependencySchema = z.strictObject({
-  /** Full name. */
+  /** Full name of the service. */
   service: text,
   condition: z.enum(DEPENDENCY_CONDITIONS),
-  /** Without it a service that fails, or is not there, holds nobody up. */
+  /** If false, a failed or missing dependency does not block the dependent service. */
   required: z.boolean(),
-  /** Tasks are replaced when that service's are. */
+  /** Replace this service's tasks whenever the dependency's tasks are replaced. */
   restart: z.boolean(),
 });
 export type Dependency = Of<typeof dependencySchema>;
 
-/** `service`: full name of the service that is reached by `name`. */
+/** A link: `name` is an alias for `service` (full name). */
 const linkSchema = z.strictObject({ name: text, service: text });
 export type ServiceLink = Of<typeof linkSchema>;
 
-/** How a replicated service falls asleep. */
+/** Scale to zero: how a replicated service scales down when it is idle. */
 const scaleSpecSchema = z.strictObject({
-  /** Tasks while nobody calls it. */
+  /** The number of tasks while the service is idle. */
   min: count,
-  /** Milliseconds without a connection until then. */
+  /** The service scales down after this long without a connection. */
   idleMs: count,
-  /** TCP ports inside its containers at which it is woken, ascending. */
+  /** The TCP container ports on which a connection wakes the service, in ascending order. */
   ports: z.array(count).max(MAX_ITEMS),
 });
 export type ScaleSpec = Of<typeof scaleSpecSchema>;
@@ -199,45 +229,53 @@ export const serviceSpecSchema = z
     /** Full name, unique in the cluster: `<stack>_<service>` in a stack. 1–63 characters of [a-z0-9_.-]. */
     name: text,
     stack: optional(text),
-    /** Labels of the service itself; containers do not carry them. */
+    /** Labels of the service itself. They are not set on its containers. */
     labels: labelsSchema,
     mode: modeSchema,
-    /** Set exactly when the mode is that of a job. */
+    /** Set if and only if the mode is a job mode. */
     job: optional(jobSpecSchema),
-    /** Services of its stack that come first when it starts or changes; absent: none. Tasks do not depend on it. */
+    /**
+     * Services of the same stack that this service waits for when it starts or changes. Not part of the task template.
+     */
     dependsOn: optional(z.array(dependencySchema).max(MAX_ITEMS)),
-    /** Names that other services have for this one alone; absent: none. */
+    /** Aliases for other services that only this service can resolve. */
     links: optional(z.array(linkSchema).max(MAX_ITEMS)),
     template: templateSchema,
-    /** Values of `template.health` that replace those of the image's own HEALTHCHECK, when that is used; absent: none. */
+    /** The fields of `template.health` that override the image's own HEALTHCHECK, if that check is used. */
     imageCheck: optional(z.array(z.enum(HEALTH_TIMES)).max(MAX_ITEMS)),
-    /** TCP ports of `expose`, where nothing else tells when a task is ready. Not in the template: a change replaces no task. */
+    /**
+     * The TCP ports from `expose`, used for readiness if nothing else shows when a task is ready. Not part of the
+     * template, so a change replaces no task.
+     */
     exposed: optional(z.array(count).max(MAX_ITEMS)),
     reach: optional(reachSchema),
     update: policySchema,
     rollback: policySchema,
-    /** Hosts and paths that lead to it, by host, then path; absent for none. */
+    /** The service's ingress routes, sorted by host, then path. Absent if there are none. */
     ingress: optional(z.array(ingressSpecSchema).max(MAX_ITEMS)),
-    /** Silence of a lost node, in milliseconds, after which its tasks are replaced; absent: as soon as it is lost. */
+    /**
+     * How long a lost node must have been silent before its tasks are replaced. If absent, they are replaced as soon as
+     * the node is lost.
+     */
     replaceAfterMs: optional(durationMs),
-    /** Fewer tasks while nobody calls it; absent: always all. */
+    /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
-    /** Tasks that run are not moved to even out nodes, by davit itself or by `davit rebalance`; absent: they are. */
+    /** If false, running tasks are never moved to balance nodes, neither automatically nor by `davit rebalance`. */
     rebalance: optional(z.literal(false)),
   })
   .openapi("ServiceSpec");
 export type ServiceSpec = Of<typeof serviceSpecSchema>;
 export type HealthTime = (typeof HEALTH_TIMES)[number];
 
-/** Backups of a volume. */
+/** The backup configuration of a volume. */
 const backupSpecSchema = z.strictObject({
-  /** Where they go: REPOSITORY_FORMS. Each volume has a folder of its own there. */
+  /** The backup repository, in one of the REPOSITORY_FORMS. Each volume has its own folder in it. */
   repository: text,
-  /** Absent: only when a user asks. */
+  /** When backups run. If absent, they run only on request. */
   schedule: optional(scheduleSchema),
-  /** When the newest backup is restored for trial; absent: only when a user asks. */
+  /** When a test restore of the newest backup runs. If absent, it runs only on request. */
   verify: optional(scheduleSchema),
-  /** How many are kept; absent: all. */
+  /** How many backups are kept. If absent, all are kept. */
   keep: optional(
     z.strictObject({
       last: optional(count),
@@ -246,13 +284,16 @@ const backupSpecSchema = z.strictObject({
       monthly: optional(count),
     }),
   ),
-  /** Commands in a container of this service (full name) before and after the copying; absent: of any that mounts the volume. */
+  /**
+   * The service (full name) in whose container the `before` and `after` commands run. Default: any service that mounts
+   * the volume.
+   */
   service: optional(text),
   before: optional(texts),
   after: optional(texts),
-  /** Name of the secret with the repository's password; absent: davit's own. */
+  /** Name of the secret with the repository's password. Default: davit's own password. */
   password: optional(text),
-  /** Variables for restic, such as the keys of an S3 server, with the names of their secrets. */
+  /** Environment variables for restic, such as S3 keys. Each maps to the name of a secret. */
   secretEnv: optional(textMap),
   /** Name of the secret with the private key for an SFTP server. */
   sshKey: optional(text),
@@ -266,27 +307,36 @@ const volumeSpecSchema = z.strictObject({
   driver: text,
   driverOpts: textMap,
   labels: labelsSchema,
-  /** Made by somebody else: davit uses it and never removes it. */
+  /** The volume was created outside davit. davit uses it but never removes it. */
   external: z.boolean(),
-  /** Each replica has a volume of its own. This one has no data, and tells what those are like. Absent: all have this one. */
+  /**
+   * Gives each replica its own volume. This volume then has no data and is only their template. If absent, all replicas
+   * use this volume.
+   */
   perReplica: optional(z.literal(true)),
-  /** Another node keeps a recent copy of the data. Absent: none does. */
+  /** Keep a volume replica: a recent copy of the data on another node. */
   copy: optional(
     z.strictObject({
-      /** Time between the end of one copy and the next; absent: DEFAULT_COPY_EVERY_MS. */
+      /** The time between the end of one sync and the start of the next. Default: 5 minutes. */
       everyMs: optional(durationMs),
-      /** If its node is lost, services start from the copy by themselves, unless it lacks more than this time. Absent: a user decides. */
+      /**
+       * If the volume's node is lost, services fail over to the volume replica automatically, unless it lags by more
+       * than this time. If absent, a user decides.
+       */
       promoteMs: optional(durationMs),
     }),
   ),
-  /** It stands for a folder of the machine that the stack was deployed from; absent: for none. */
+  /** Set if the volume replaces a folder of the machine that the stack was deployed from. */
   folder: optional(
     z.strictObject({
-      /** From the project's directory: `./data`, `../shared`, `~/data`. */
+      /** The folder's path as seen from the project's directory: `./data`, `../shared`, `~/data`. */
       path: text,
-      /** What a new volume begins with, as the parts of a `FolderMount`; absent: nothing. */
+      /**
+       * The initial content of a new volume, in the same form as `FolderMount.parts`. If absent, the volume starts
+       * empty.
+       */
       parts: optional(texts),
-      /** The file declares the volume, with the folder as its device. */
+      /** True if the Compose file declares the volume with the folder as its `device`. */
       isDevice: optional(z.boolean()),
     }),
   ),
@@ -305,7 +355,7 @@ const networkSpecSchema = z.strictObject({
 });
 export type NetworkSpec = Of<typeof networkSpecSchema>;
 
-/** A stack as the loader gives it and the API takes it. */
+/** A stack as the Compose loader produces it and the API accepts it. */
 export const stackSpecSchema = z
   .strictObject({
     name: text,
@@ -314,7 +364,7 @@ export const stackSpecSchema = z
     networks: z.array(networkSpecSchema).max(MAX_ITEMS),
     /** Contents of every config that the services mount; absent when there are none. */
     configs: optional(z.array(configFileSchema).max(MAX_ITEMS)),
-    /** Values of the secrets that are the stack's own. Secrets that are absent here must be there already. */
+    /** The values of the stack's own secrets. Secrets that are not listed here must already exist. */
     secrets: optional(z.array(givenSecretSchema).max(MAX_ITEMS)),
   })
   .openapi("StackSpec");

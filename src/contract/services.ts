@@ -1,4 +1,4 @@
-// Services over HTTP: what is shown of them, and what can be asked of them.
+// Defines the API schemas and endpoints for services.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -13,9 +13,9 @@ import type { Of } from "./of.ts";
 const endpointsSchema = z
   .object({
     service: text,
-    /** Its virtual address; absent when its names lead to its tasks. */
+    /** The service's virtual IP. Absent if its names resolve directly to its tasks. */
     address: optional(text),
-    /** What it is published on, once nodes answer for it. */
+    /** The published ports, once nodes accept connections on them. */
     ports: z.array(hostPort),
     endpoints: z.array(
       z.object({
@@ -24,16 +24,19 @@ const endpointsSchema = z
         node: text,
         address: text,
         weight: whole,
-        /** Whether it gets new connections: `in`; not yet, or not now: `waiting`; no more: `out`. */
+        /**
+         * `in`: the task gets new connections. `waiting`: it is not ready. `out`: it is being removed and gets no new
+         * connections.
+         */
         standing: z.enum(["in", "waiting", "out"]),
       }),
     ),
   })
   .openapi("Endpoints");
-/** What nodes route to for a service, by what is committed. */
+/** The endpoints that nodes route to for a service, according to the committed state. */
 export type EndpointsView = Of<typeof endpointsSchema>;
 
-/** A node label that a placement constraint asks for. */
+/** A node label that a placement constraint requires. */
 const label = z.object({ name: text, value: text });
 
 export const failureCauseSchema = z.enum([
@@ -48,40 +51,40 @@ export const failureCauseSchema = z.enum([
   "dependency",
   "update_paused",
 ]);
-/** Why a service or a job does not run as it should. */
+/** The reason why a service or a job is not running correctly. */
 export type FailureCause = Of<typeof failureCauseSchema>;
 
 const serviceExplainSchema = z
   .object({
     service: text,
     serviceId: text,
-    /** The task that waits and that the answer is about; absent: one more task of the service. */
+    /** The waiting task that is explained. If absent, the explanation is for one additional task. */
     task: optional(text),
-    /** One sentence: where it would go, or why nowhere. */
+    /** One sentence that says where the task would be placed, or why it cannot be placed. */
     summary: text,
-    /** Why tasks wait, the most frequent reason first, with their names. */
+    /** The reasons why tasks are waiting, most frequent first, each with the names of its tasks. */
     waiting: z.array(z.object({ reason: text, tasks: z.array(text) })),
-    /** Takers by rank, then the others by name. */
+    /** Eligible nodes (`takes` is true) by rank, then the other nodes by name. */
     nodes: z.array(
       z.object({
         node: text,
         nodeId: text,
         takes: z.boolean(),
-        /** What the node lacks; empty if it would take the task. */
+        /** Why the node is not eligible. Empty if it is. */
         reason: text,
         /** The label that the node lacks, if that is the reason. */
         missingLabel: optional(label),
-        /** Takers are numbered from 1, the best first. */
+        /** The rank among the eligible nodes, where 1 is the best. */
         rank: optional(whole),
-        /** What ranks the takers, the weightiest first: less is better. */
+        /** The scores that rank the eligible nodes, most important first. Lower is better. */
         scores: z.array(z.object({ name: text, value: z.number() })),
-        /** Tasks of the service that are to run there. */
+        /** The number of the service's tasks that should run on this node. */
         tasks: whole,
       }),
     ),
   })
   .openapi("ServiceExplain");
-/** For each node why a task of the service would go there or not. */
+/** Explains for each node whether a task of the service could be placed there, and why. */
 export type ServiceExplainView = Of<typeof serviceExplainSchema>;
 export type NodeExplainView = ServiceExplainView["nodes"][number];
 
@@ -105,16 +108,18 @@ const serviceFields = {
   desired: whole,
   running: whole,
   healthy: whole,
-  /** Its virtual address. */
+  /** The service's virtual IP. */
   address: optional(text),
   ports: z.array(portSchema),
   updateStatus: optional(updateStatus),
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
-  /** Nobody called it for so long that it has fewer tasks. */
+  /** Set if the service is scaled down because it was idle. */
   asleep: optional(z.literal(true)),
-  /** Reasons of tasks without a node, by frequency. */
+  /** The reasons why tasks have no node, most frequent first. */
   waiting: z.array(text),
-  /** Why it does not run as it should, what to do, and the task that shows it. Absent while tasks are merely starting. */
+  /**
+   * Why the service is not running correctly, what to do, and an affected task. Absent while tasks are merely starting.
+   */
   problem: optional(
     z.object({
       cause: failureCauseSchema,
@@ -125,7 +130,7 @@ const serviceFields = {
       missingLabel: optional(label),
     }),
   ),
-  /** Its routes show the maintenance page. */
+  /** Set if the service's ingress routes show the maintenance page. */
   maintenance: optional(z.literal(true)),
   createdAt: time,
   updatedAt: time,
@@ -168,7 +173,10 @@ const servicePatchSchema = z
     rollback: optional(policyPatchSchema),
   })
   .openapi("ServicePatch");
-/** What `service update` can change. A name with the value null is removed; `force` replaces the tasks though nothing else changed. */
+/**
+ * The changes that `service update` can make. An entry of `env` or `labels` with the value null is removed. `force`
+ * replaces the tasks even if nothing else changed.
+ */
 export type ServicePatch = Of<typeof servicePatchSchema>;
 
 const rollbackSchema = z.strictObject({ to: optional(z.int().min(1)) }).openapi("Rollback");

@@ -1,4 +1,4 @@
-// Stacks over HTTP: what is shown of them, and how they are deployed and removed.
+// Defines the API schemas and endpoints for listing, deploying and removing stacks.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, whole } from "./answer-fields.ts";
@@ -33,20 +33,20 @@ const deploySchema = z
       z.object({
         kind: z.enum(["create", "update", "remove", "unchanged"]),
         subject: z.object({ kind: z.enum(["service", "volume", "network", "secret"]), name: text }),
-        /** "image web:v1 → web:v2, replicas 2 → 3" */
+        /** For example "image web:v1 → web:v2, replicas 2 → 3". */
         description: text,
-        /** The type of the event that it emits; absent for unchanged. */
+        /** The type of the event that the step emits. Absent for `unchanged`. */
         eventType: optional(text),
         replacesTasks: z.boolean(),
       }),
     ),
     warnings: z.array(text),
-    /** Of the stack, for If-Match; absent for one that does not exist. After a dry run it is that of now. */
+    /** The stack's index, for If-Match. Absent if the stack does not exist. A dry run returns the current index. */
     index: optional(whole),
   })
   .openapi("Deploy");
 export type DeployView = Of<typeof deploySchema>;
-/** One step of a deploy, in words and as data. A dry run lists exactly what the deploy will emit as events. */
+/** One step of a deploy, as text and as data. A dry run lists exactly the steps that the deploy will emit as events. */
 export type DeployStepView = DeployView["steps"][number];
 
 const params = z.object({ name: z.string().min(1).max(255) });

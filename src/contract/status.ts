@@ -1,4 +1,5 @@
-// The status of the cluster over HTTP: its problems, and the coordinator's controllers. `problem.ts` is something else: the body of an error.
+// Defines the API schemas and the endpoint for the cluster's status: its problems and the coordinator's controllers.
+// These problems are unrelated to `problem.ts`, which defines the body of error responses.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, whole } from "./answer-fields.ts";
@@ -19,14 +20,14 @@ const subjectSchema = z
 
 function problem<const Kind extends string, Fields extends z.ZodRawShape>(kind: Kind, fields: Fields) {
   return z.object({
-    /** It stays the same while the problem lasts, also if its severity or its texts change. */
+    /** Stays the same while the problem lasts, even if its severity or its texts change. */
     id: text,
     kind: z.literal(kind),
     severity: z.enum(["error", "warning"]),
     subject: subjectSchema,
-    /** Follows the subject's name: "does not run". */
+    /** A phrase that follows the subject's name, such as "does not run". */
     summary: text,
-    /** Empty if the summary is all that is known. */
+    /** The cause in detail. Empty if only the summary is known. */
     reason: text,
     remedy: text,
     ...fields,
@@ -54,14 +55,17 @@ const clusterProblemSchema = z
     problem("controller_failing", { failures: whole }),
   ])
   .openapi("ClusterProblem");
-/** Programs decide by `kind` and the fields of that kind. The texts are for people, and may change. */
+/** A problem of the cluster. Programs should rely on `kind` and its fields; the texts are for people and may change. */
 export type ClusterProblem = Of<typeof clusterProblemSchema>;
 
 export const clusterProblemsSchema = z.array(clusterProblemSchema);
 
 const statusSchema = z
   .object({
-    /** The stack that the caller's token is limited to. Then `problems` has only those of that stack, and `controllers` is empty. */
+    /**
+     * The stack that the caller's token is limited to. If set, `problems` has only that stack's problems, and
+     * `controllers` is empty.
+     */
     stack: optional(text),
     problems: clusterProblemsSchema,
     controllers: z.array(controllerStatusSchema),

@@ -1,4 +1,5 @@
-// The coordinator itself over HTTP: version, events, audit trail, backup, and the progress that commands wait for.
+// Defines the API schemas and endpoints about the coordinator itself: health, version, events, audit log, backup, and
+// the progress stream that CLI commands wait on.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -7,7 +8,7 @@ import { taskSchema } from "./tasks.ts";
 import type { Of } from "./of.ts";
 
 export const healthSchema = z.object({ status: z.literal("ok"), revision: whole }).openapi("Health");
-/** How much is in order: for load balancers and scripts. */
+/** The response of the health check, for load balancers and scripts. */
 export type HealthView = Of<typeof healthSchema>;
 
 export const versionSchema = z
@@ -18,7 +19,7 @@ export const versionSchema = z
     epoch: whole,
     revision: whole,
     addressPool: text,
-    /** Who asked. The owner of the socket is an admin. */
+    /** The caller of this request. The owner of the Unix socket is an admin. */
     caller: optional(z.object({ name: text, role: z.enum(["admin", "deployer", "viewer"]), stack: optional(text) })),
   })
   .openapi("Version");
@@ -29,7 +30,7 @@ const subject = z.object({ kind: text, id: text, name: text });
 const recoverySchema = z
   .object({
     key: text,
-    /** One entry for each node. `at` is absent until a copy was sent since the coordinator's start. */
+    /** The state backup on each node. `at` is absent until this coordinator has sent a backup since it started. */
     copies: z.array(z.object({ node: text, at: optional(time), sizeBytes: optional(whole), problem: optional(text) })),
   })
   .openapi("Recovery");
@@ -83,7 +84,7 @@ export const progressSchema = z
     ]),
     done: z.boolean(),
     ok: z.boolean(),
-    /** What it waits for, or why it failed; never empty while not done. */
+    /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: whole,
     healthy: whole,
@@ -91,10 +92,10 @@ export const progressSchema = z
     tasks: z.array(taskSchema),
   })
   .openapi("Progress");
-/** How far a service is; `done` ends a waiting command. */
+/** A service's progress towards its desired state. A waiting CLI command ends when `done` is true. */
 export type ProgressView = Of<typeof progressSchema>;
 
-/** A query's parameter may be given once or several times. */
+/** A query parameter can be given once (a string) or several times (an array). */
 const ids = z
   .union([z.string(), z.array(z.string()).max(500)])
   .openapi({ type: "array", items: { type: "string" }, description: "IDs of services" });

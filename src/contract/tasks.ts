@@ -1,4 +1,5 @@
-// Tasks over HTTP: what is shown of them, and what can be asked of them: their logs, a command in their container, a better place.
+// Defines the API schemas and endpoints for tasks: listing them, reading their logs, running commands in their
+// containers, and rebalancing them.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -30,17 +31,17 @@ export const taskSchema = z
     state: z.enum(TASK_STATES),
     stateAt: time,
     attempt: whole,
-    /** Why it is not simply running: the wait, the failure, the loss of its node. */
+    /** Why the task is not running normally, for example because it is waiting, has failed, or its node is lost. */
     reason: text,
     healthy: optional(z.boolean()),
     exitCode: optional(whole),
     nodeId: optional(text),
     node: optional(text),
-    /** The node has not been seen since: what the state says may be old. */
+    /** Set if the task's node is not responding: when it was last seen. `state` may then be stale. */
     unseenSince: optional(time),
     address: optional(text),
     hostPorts: z.array(hostPort),
-    /** Ids of named resources that it alone holds on its node. */
+    /** The IDs of the generic resources that the task holds exclusively on its node. */
     generic: optional(z.record(z.string(), z.array(z.string()))),
     volumes: z.array(text),
     weight: z.number(),
@@ -60,12 +61,12 @@ export type LogLine = {
   readonly text: string;
 };
 
-/** Something to tell beside the lines of a log: a node that cannot be reached. */
+/** A notice in a log stream, for example that a node is unreachable. */
 export type LogNote = { readonly message: string };
 
 export type LogMessage = ({ readonly kind: "line" } & LogLine) | ({ readonly kind: "note" } & LogNote);
 
-/** What can be asked of logs, of services and tasks alike. */
+/** The query parameters of all log endpoints. */
 export const logQuery = z.strictObject({
   follow: flag("follow new lines"),
   tail: number("only the last N lines of each task"),
@@ -124,19 +125,22 @@ const rebalanceSchema = z
         from: text,
         to: text,
         nodeId: text,
-        /** "tasks of the same version: 3 there, 1 on n4" */
+        /** The reason for the move, such as "tasks of the same version: 3 there, 1 on n4". */
         why: text,
       }),
     ),
-    /** Services of which no task is moved although one might be, with the reason. */
+    /** The services whose tasks were candidates but are not moved, each with the reason. */
     stays: z.array(z.object({ service: text, reason: text })),
   })
   .openapi("Rebalance");
-/** Which tasks a rebalance moves, and why others stay. */
+/** The tasks that a rebalance moves, and why others are not moved. */
 export type RebalanceView = Of<typeof rebalanceSchema>;
 export type MoveView = RebalanceView["moves"][number];
 
-/** The moves that a user saw, so that nothing else is moved; absent: those of now. */
+/**
+ * `moves` limits the rebalance to the moves that the user has reviewed. If absent, the moves are computed from the
+ * current state.
+ */
 const rebalanceRequestSchema = z
   .strictObject({ moves: optional(z.array(z.strictObject({ taskId: short, nodeId: short })).max(10_000)) })
   .openapi("RebalanceRequest");

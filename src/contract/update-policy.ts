@@ -1,54 +1,67 @@
-// How a service is changed from one version to another, and back. Durations are milliseconds.
+// Defines the policy for updating a service to a new version and for rolling it back. Durations are in milliseconds.
 
 import { z } from "@hono/zod-openapi";
 import { durationMs, optional } from "./fields.ts";
 import type { Of } from "./of.ts";
 
-/** A part of a service's tasks: a number, or a percentage of them, rounded down, but at least one. */
+/**
+ * A number of a service's tasks, or a percentage of them. A percentage is rounded down, but gives at least one task.
+ */
 const shareSchema = z.union([z.strictObject({ tasks: z.number() }), z.strictObject({ percent: z.number() })]);
 export type Share = Of<typeof shareSchema>;
 
-/** How new tasks come when they do not simply take over in batches. */
+/** The alternatives to a rolling update in batches. */
 const strategySchema = z.discriminatedUnion("kind", [
-  /** Some first, beside the old ones, of which none goes before the promotion. */
+  /** Canary: a few new tasks start beside the old ones. No old task stops before the promotion. */
   z.strictObject({
     kind: z.literal("canary"),
     canaries: shareSchema,
-    /** How long all of them must have been healthy before the change goes on by itself; absent: until a user promotes it. */
+    /**
+     * How long all canaries must be healthy before the automatic promotion. If absent, a user must promote the rollout.
+     */
     holdMs: optional(durationMs),
-    /** Weight of each canary's endpoint until the promotion, 0–100; all others have 100. */
+    /** The load-balancing weight of each canary until the promotion, from 0 to 100. All other tasks have 100. */
     weight: z.number(),
   }),
-  /** All of them beside the old ones; then the routes go over at once, and the old ones are kept for a while. */
+  /**
+   * Blue-green: all new tasks start beside the old ones. Then all traffic switches at once, and the old tasks are kept
+   * for `keepMs`.
+   */
   z.strictObject({ kind: z.literal("blue-green"), holdMs: optional(durationMs), keepMs: durationMs }),
 ]);
 export type UpdateStrategy = Of<typeof strategySchema>;
 
 const fields = {
-  /** Tasks changed at once; 0 means all. */
+  /** The number of tasks that are updated at once. 0 means all. */
   parallelism: z.number(),
-  /** Wait between batches. */
+  /** The delay between batches. */
   delayMs: z.number(),
   order: z.enum(["start-first", "stop-first"]),
   failureAction: z.enum(["pause", "continue", "rollback"]),
-  /** Fraction 0–1 of the tasks that may fail before `failureAction`. */
+  /** The fraction of tasks, from 0 to 1, that may fail before `failureAction` applies. */
   maxFailureRatio: z.number(),
-  /** How long after convergence a failure still triggers `failureAction`; delays nothing. */
+  /** How long after convergence a failure still triggers `failureAction`. This does not delay the rollout. */
   monitorMs: z.number(),
 } as const;
 const extras = {
-  /** Counts instead of `parallelism`: a percentage of the tasks, rounded down, but at least one; 1–100. */
+  /**
+   * Overrides `parallelism` with a percentage of the tasks, from 1 to 100. It is rounded down, but gives at least one
+   * task.
+   */
   parallelismPercent: optional(z.number()),
-  /** Absent: in batches. Never in a rollback's policy: going back goes straight. */
+  /** If absent, tasks are updated in batches. A rollback policy never has a strategy. */
   strategy: optional(strategySchema),
-  /** A change that makes no progress for so long ends: by `failureAction`, but pausing where that is continue. Absent: the default. */
+  /**
+   * If a rollout makes no progress for this long, `failureAction` applies, except that `continue` pauses it. If absent,
+   * the default deadline applies.
+   */
   progressDeadlineMs: optional(z.number()),
 } as const;
 
 export const policySchema = z.strictObject({ ...fields, ...extras }).openapi("UpdatePolicy");
 export type UpdatePolicy = Of<typeof policySchema>;
 
-/** What of a policy is to change. */
+/** A partial policy with the fields to change. */
 export const policyPatchSchema = z.strictObject({
   parallelism: optional(fields.parallelism),
   delayMs: optional(fields.delayMs),

@@ -1,4 +1,5 @@
-// What nodes, services and tasks use of CPU, memory and network: now, and in the last 24 hours.
+// Defines the API schemas and endpoints for the CPU, memory and network usage of nodes, services and tasks, both
+// current and for the last 24 hours.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, time, whole } from "./answer-fields.ts";
@@ -6,19 +7,19 @@ import { endpoint } from "./endpoint.ts";
 import { short } from "./fields.ts";
 import type { Of } from "./of.ts";
 
-/** Absent when it is not measured. */
+/** A measured value. Absent if it is not measured. */
 const figure = optional(z.number());
 const resources = {
-  /** 1 is one busy core. */
+  /** 1 means one fully used core. */
   cpuCores: figure,
-  /** Without cached files that the kernel can drop. */
+  /** Excludes the file cache that the kernel can reclaim. */
   memoryBytes: figure,
   receivedBytesPerSecond: figure,
   sentBytesPerSecond: figure,
 };
 const figuresSchema = z.object({
   ...resources,
-  /** Through the ingress; absent for a service without routes. */
+  /** Requests through the ingress. Absent for a service without ingress routes. */
   requestsPerSecond: figure,
   /** Responses with a status of 500 or more. */
   errorsPerSecond: figure,
@@ -28,23 +29,23 @@ export type Figures = Of<typeof figuresSchema>;
 const usageSchema = z
   .object({
     at: time,
-    /** The whole host, also what davit did not start. */
+    /** The usage of each whole host, including processes that davit did not start. */
     nodes: z.array(z.object({ id: text, name: text, ...resources, cpus: z.number(), memoryTotalBytes: z.number() })),
     /** Sums over the nodes that answered. */
     services: z.array(z.object({ id: text, name: text, stack: optional(text), ...figuresSchema.shape })),
     tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, ...resources })),
-    /** Nodes that are not included. */
+    /** The nodes whose usage could not be collected. */
     missing: z.array(z.object({ node: text, reason: text })),
   })
   .openapi("Usage");
 export type UsageView = Of<typeof usageSchema>;
 
-/** A value for each step, oldest first; null where nothing was measured. */
+/** One value for each time step, oldest first. Null if nothing was measured in that step. */
 const values = z.array(z.number().nullable());
 
 const usageHistorySchema = z
   .object({
-    /** When the first step begins. */
+    /** The start of the first time step. */
     start: time,
     stepSeconds: whole,
     cpuCores: values,

@@ -1,4 +1,4 @@
-// Volumes and networks over HTTP.
+// Defines the API schemas and endpoints for volumes and networks.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./answer-fields.ts";
@@ -14,93 +14,101 @@ const volumeSchema = z
     stack: optional(text),
     driver: text,
     external: z.boolean(),
-    /** Names of the volumes that replicas have of their own. Then this one has no data. Absent: it has, or there are none yet. */
+    /**
+     * For a per-replica volume: the names of the replicas' own volumes; this volume itself has no data. Absent for
+     * other volumes, or if none exist yet.
+     */
     replicas: optional(z.array(text)),
-    /** It belongs to the replica with this number. Absent: to none alone. */
+    /** Set if the volume belongs to one replica of a service: the number of that replica. */
     replica: optional(z.int()),
-    /** The folder that it stands for, from the project's directory; absent: none. */
+    /** The local folder that the volume replaces, as seen from the project's directory. Absent if there is none. */
     folder: optional(text),
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
-    /** Names of removed nodes whose hosts have its data: its services wait for them. Absent: none. */
+    /**
+     * Names of removed nodes whose hosts have the volume's data. Its services wait for them. Absent if there are none.
+     */
     removedNodes: optional(z.array(text)),
-    /** Names of nodes with an old copy of its data, which nothing uses. Absent: none. */
+    /** Names of the nodes with stale data of the volume, which nothing uses. Absent if there are none. */
     oldOn: optional(z.array(text)),
     /** It holds the data that an import or a restore replaced in another volume at that time. Absent: an ordinary volume. */
     replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
-    /** The second copy of its data, if it has one (`x-davit.copies`). */
+    /** The volume replica (a second copy of the data on another node), if `x-davit.copies` asks for one. */
     copy: optional(
       z.object({
         node: text,
-        /** The moment that it shows. Absent: it is not complete yet. */
+        /** The time of the snapshot that the replica holds. Absent until the first sync is complete. */
         at: optional(z.iso.datetime()),
-        /** Why it was not renewed when that was tried last. Absent: it was. */
+        /** Why the last sync failed. Absent if it succeeded. */
         message: optional(text),
       }),
     ),
-    /** Data that is on its way into it. Absent: none. */
+    /** The transfer of data into the volume that is in progress, if any. */
     transfer: optional(
       z.object({
-        /** Absent: a user uploaded it. */
+        /** The source node. Absent if a user uploaded the data. */
         from: optional(text),
         to: text,
-        /** Its services have stopped until the data is in place. Otherwise they run while it is copied. */
+        /**
+         * True if the volume's services are stopped until the data is in place. False if they keep running while it is
+         * copied.
+         */
         isHeld: z.boolean(),
-        /** Why the last try failed. Absent: none has. */
+        /** Why the last attempt failed. Absent if none has failed. */
         message: optional(text),
       }),
     ),
-    /** Only in the answer to an import. */
+    /** Only present in the response to an import. */
     imported: optional(
       z.object({
-        /** Files in the archive, without folders. */
+        /** The number of files in the archive, not counting folders. */
         files: z.int(),
-        /** Files that the volume had. */
+        /** The number of files that the volume had before the import. */
         replacedFiles: z.int(),
-        /** The folder that holds all files of the archive. It becomes a folder in the volume. Absent: there is none. */
+        /** The archive's top-level folder, if it holds all files. It becomes a folder in the volume. */
         leadingFolder: optional(text),
       }),
     ),
-    /** Its backups. Absent: none were asked for. */
+    /** The volume's backup status. Absent if no backups were configured or requested. */
     backup: optional(volumeBackupSchema),
     /** Names of the services that mount it. */
     services: optional(z.array(text)),
     index: z.int(),
   })
   .openapi("Volume");
-/** A volume as the API shows it. */
+/** A volume in API responses. */
 export type VolumeView = Of<typeof volumeSchema>;
 
 const volumeSizeSchema = z
   .object({
     volume: text,
     node: text,
-    /** What its data takes up there. Absent: `message` says why it is not known. */
+    /** The size of the volume's data on this node. If absent, `message` says why it is unknown. */
     bytes: optional(z.int()),
     message: optional(text),
   })
   .openapi("VolumeSize");
-/** How much room the data of a volume takes up on a node. */
+/** The size of a volume's data on one node. */
 export type VolumeSizeView = Of<typeof volumeSizeSchema>;
 
 const volumeDeletionSchema = z
   .object({
     volume: text,
     stack: optional(text),
-    /** The volume is still there, and only old copies of its data are deleted. Absent: it was removed. */
+    /** Set if the volume still exists and only its stale data is deleted. Absent if the volume was removed. */
     isKept: optional(z.literal(true)),
     askedAt: z.iso.datetime(),
-    /** Where it has data still. */
+    /** The nodes that still have data to delete. */
     nodes: z.array(
       z.object({
         node: text,
-        /** What is waited for; empty: it is being deleted. */
+        /** Why the deletion is delayed. Empty while it is in progress. */
         message: text,
       }),
     ),
   })
   .openapi("VolumeDeletion");
-/** A removed volume whose data is not deleted everywhere yet. */
+/** A pending deletion of volume data that has not finished on all nodes. */
 export type VolumeDeletionView = Of<typeof volumeDeletionSchema>;
 
 const forgetVolumeSchema = z.strictObject({ node: optional(short) }).openapi("ForgetVolumeRequest");

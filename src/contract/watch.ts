@@ -1,4 +1,5 @@
-// The lists of the cluster as one stream of events, for programs that show them and should not poll.
+// Defines the watch endpoint, which streams the cluster's lists (nodes, services, tasks and so on) and their changes,
+// so that clients need not poll.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, whole } from "./answer-fields.ts";
@@ -13,7 +14,10 @@ import { clusterProblemsSchema } from "./status.ts";
 import { listTasks } from "./tasks.ts";
 import { listVolumes } from "./volumes.ts";
 
-/** New and changed items of a list, and the keys of those that left it. Absent if the list is unchanged. */
+/**
+ * Returns the schema for the changes of a list: its new and changed items, and the keys of removed items. The field is
+ * absent if the list is unchanged.
+ */
 function changesOf<List extends z.ZodType>({ answer }: { readonly answer: List }) {
   return optional(z.object({ set: answer, removed: z.array(text) }));
 }
@@ -31,7 +35,7 @@ const watchStateSchema = z
     problems: changesOf({ answer: clusterProblemsSchema }),
   })
   .openapi("WatchState");
-/** The key of an item is its `id`; of a rollout its `serviceId`, of a certificate its `name`. */
+/** Items are keyed by `id`, except rollouts (`serviceId`) and certificates (`name`). */
 export type WatchState = Of<typeof watchStateSchema>;
 
 export const watch = endpoint("GET /v1/watch", {

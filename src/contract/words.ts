@@ -1,15 +1,16 @@
-// Values and limits that schemas and everybody else need. This file imports no package, so agents and commands may load it: the rest of the
-// contract is types to them.
+// Defines the constants and limits that the schemas share with the rest of the code. This file imports no package, so
+// the agent and the CLI can load it at run time; they import only types from the rest of the contract.
 
 export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
 export const CONSTRAINT_OPERATORS = ["==", "!=", "in", "notin", "exists", "!exists", "<", "<=", ">", ">="] as const;
 export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;
-/** Values of a health check that can be set one by one. */
+/** The timing fields of a health check, which can be overridden individually. */
 export const HEALTH_TIMES = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
 
 /**
- * Kinds of health checks: the fields of each, and `since`, the PROTOCOL_VERSION whose agents know it. One with a port is asked over the network.
- * A kind also has a reader (compose/x-davit/health.ts), a run (workers/agent/tasks/probes.ts) and its form in Kubernetes (kubernetes/probes.ts).
+ * The kinds of health checks, each with its fields and with `since`, the first PROTOCOL_VERSION whose agents support
+ * it. A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
+ * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/probes.ts).
  */
 export const PROBES = {
   /** The image's own HEALTHCHECK if it has one, and no check otherwise. */
@@ -19,16 +20,16 @@ export const PROBES = {
   shell: { since: 1, fields: { command: "text" } },
   http: { since: 1, fields: { port: "count", path: "text" } },
   tcp: { since: 1, fields: { port: "count" } },
-  /** The standard health service of gRPC; an empty `service` asks about the server as a whole. */
+  /** The standard gRPC health service. An empty `service` checks the server as a whole. */
   grpc: { since: 3, fields: { port: "count", service: "text" } },
 } as const;
 
-/** The largest config: what is larger belongs into an image or a volume. */
+/** Maximum size of a config. Larger files belong in an image or a volume. */
 export const MAX_CONFIG_BYTES = 500 * 1024;
-/** A secret must be smaller than that. */
+/** A secret must be smaller than this. */
 export const MAX_SECRET_BYTES = 500 * 1024;
 
-/** In order: a task's state only grows within one attempt. */
+/** In lifecycle order. Within one attempt, a task only moves to later states. */
 export const TASK_STATES = [
   "new",
   "pending",
@@ -47,9 +48,9 @@ export const TASK_STATES = [
 export type TaskState = (typeof TASK_STATES)[number];
 
 export const ROLLOUT_STATES = [
-  /** New tasks run beside the old ones, which are all still there: canaries, or the whole new set of a blue-green change. */
+  /** New tasks run beside all of the old ones: the canaries, or all new tasks of a blue-green rollout. */
   "trial",
-  /** Blue-green: the new set serves, the old one is kept for a way back. */
+  /** Blue-green: the new tasks serve, and the old ones are kept for a rollback. */
   "switched",
   "updating",
   "watching",
@@ -63,8 +64,8 @@ export const ROLLOUT_STATES = [
 export type RolloutState = (typeof ROLLOUT_STATES)[number];
 
 /**
- * What exactly is wrong, where a program can do something about it, such as asking for a password. Most errors have none. Part of the interface,
- * like the codes.
+ * The specific cause of an error that a client can react to, for example by asking for a password. Most errors have no
+ * kind. Kinds are part of the public API, like error codes.
  */
 export type ErrorKind =
   | "host_key_unknown"
@@ -74,10 +75,10 @@ export type ErrorKind =
   | "sudo_password_needed"
   | "sudo_password_wrong"
   | "already_node"
-  /** A node of another cluster, with no coordinator connected to it. */
+  /** The host is a node of another cluster, and no coordinator is connected to it. */
   | "abandoned_node";
 
-/** Codes of errors are part of the interface: add, never rename. */
+/** Error codes are part of the public API: add new ones, but never rename one. */
 export type ErrorCode =
   | "invalid_input"
   | "not_found"

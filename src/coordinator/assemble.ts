@@ -1,5 +1,6 @@
-// Assembles the coordinator from its ports. `davit up` passes the real ones; the simulator and tests pass their own, so all of them run the same
-// coordinator. Work on hosts over SSH is added in nodes/host-work.ts.
+// Builds the coordinator from its ports (interfaces to the outside world). `davit up` passes real implementations,
+// while the simulator and tests pass fakes, so all run the same coordinator. Operations on hosts over SSH are set up
+// separately (see `HostOperations`).
 
 import { clusterOf } from "../core/facts/nodes.ts";
 import type { DavitError } from "../core/model/errors.ts";
@@ -19,21 +20,24 @@ import { beginEpoch } from "./keys/begin.ts";
 import { KeyRotation } from "./keys/key-rotation.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
-/** The loaded state, and the queue through which this coordinator changes it. */
+/** The commit queue that holds the loaded state, and the epochs of this coordinator. */
 export type Begun = {
   readonly queue: CommitQueue;
   readonly chain: EpochChain;
-  /** The epoch of this start, the newest in the chain. */
+  /** The epoch of this coordinator start. It is the newest in the chain. */
   readonly epoch: Epoch;
 };
 
-/** Starts a new epoch, then commits missing records such as the cluster's keys. Other changes are accepted only after that. */
+/**
+ * Starts a new epoch and commits missing initial records, such as the cluster's keys. The returned queue accepts all
+ * later changes.
+ */
 export async function beginState(input: {
   readonly store: Store;
   readonly loaded: Loaded;
   readonly clock: Clock;
   readonly random: Random;
-  /** Records that every cluster needs. They are created at the first start only. */
+  /** Returns the records that every cluster needs. They are created only at the first start. */
   readonly founding?: (state: State) => Promise<readonly Change[]>;
   /** Called once if the coordinator must exit: see CommitQueue. */
   readonly fatal: (error: DavitError) => void;
@@ -56,9 +60,9 @@ export async function beginState(input: {
 
 export type CoordinatorPorts = Begun &
   Omit<CoordinatorInput, "reconnectMs" | "trust"> & {
-    /** A signer that uses the newest of these keys; they are read at each use. */
+    /** Returns a signer that uses the newest of these keys. The keys are read again for each signature. */
     readonly signerOf: (keys: () => readonly IssuerKey[]) => Signer;
-    /** A verifier for signatures of one key (JWK text). */
+    /** Returns a verifier for one public key (JWK text). */
     readonly verifierOf: (publicJwk: string) => Verifier;
     readonly newIssuerKey: () => Promise<IssuerKey>;
   };
@@ -68,7 +72,7 @@ export type AssembledCoordinator = {
   readonly trust: Trust;
   /** Signs with the newest of the cluster's keys. */
   readonly signer: Signer;
-  /** Pass them to a ControllerRunner. */
+  /** The caller must pass these to a ControllerRunner. */
   readonly controllers: readonly Controller[];
 };
 

@@ -1,4 +1,4 @@
-// The coordinator as the HTTP API sees it: implements the Backend interface with the queue, the loops and the connections to nodes.
+// Implements the Backend interface, through which the HTTP API reaches the commit queue, the controllers and the nodes.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
@@ -43,7 +43,7 @@ export type BackendInput = {
   readonly volumes: Pick<VolumeHosts, "sizes" | "read" | "receive" | "discard">;
   readonly transfers: Pick<VolumeTransfers, "checkMove">;
   readonly backups: Pick<VolumeBackups, "snapshots">;
-  /** Why the host of a removed node is not clean yet. */
+  /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleaningMessageOf: (id: NodeId) => string;
   readonly shell: (node: Node) => Promise<HostCommands>;
   readonly seal: (text: string) => string;
@@ -64,7 +64,7 @@ export type BackendInput = {
   readonly controllers: Backend["controllers"];
 };
 
-/** What each command is given besides the state. */
+/** Returns a factory for the context that each command receives in addition to the state. */
 export function commandContexts(
   input: Pick<BackendInput, "clock" | "random" | "hasher" | "nextTick" | "provesByDns">,
 ): () => CommandContext {
@@ -99,7 +99,7 @@ export function createBackend(input: BackendInput): Backend {
         if (events.length > 0) listener(events);
       }),
     audit: async (sinceSeq, limit) => {
-      // the log stays readable while the disk is full
+      // Ignore a failed flush, so that the audit log stays readable while the disk is full.
       await input.refusals.flush().catch(() => undefined);
       return await store.audit(sinceSeq, limit);
     },
@@ -210,13 +210,14 @@ function execQuery({ argv, tty, cols, rows, user, workingDir }: TaskExecOptions)
   };
 }
 
-/** The removal of a node gives up if no task leaves the node for this long. */
+/** Removing a node times out if none of its tasks stops for this long. */
 const EMPTY_TIMEOUT_MS = 120_000;
 const EMPTY_LOOK_MS = 100;
 
 /**
- * Moves the tasks away and cleans the host before it deletes the record, so that the command can be repeated after a failure. With --force it does
- * not wait, and deletes the record even if the host cannot be cleaned. The host is then cleaned when it answers again.
+ * Drains the node and cleans its host before deleting the node record, so that the command can be repeated after a
+ * failure. With --force it does not wait for the drain, and deletes the record even if the host cannot be cleaned. The
+ * host is then cleaned when it is reachable again.
  */
 async function remove(
   input: BackendInput,
@@ -227,7 +228,7 @@ async function remove(
 ): Promise<void> {
   const { queue, clock } = input;
   const node = nodeOf(input, id);
-  // refuse a removal that is not possible before the host is changed
+  // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
   let removal: Removal = { isCleaned: false, deleted: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
@@ -246,7 +247,7 @@ async function remove(
   if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
 }
 
-/** Lists the volumes whose data stays on a removed host, and the services that wait for it. */
+/** Describes the volumes whose data remains on a removed host, and the services that wait for that data. */
 function describeStaying(state: State, staying: readonly Volume[]): string {
   if (staying.length === 0) return "";
   const places = staying.map((volume) => {

@@ -1,4 +1,5 @@
-// Backups of the running coordinator: a consistent copy of its database, and the key that decrypts it. They need no free disk space.
+// Creates backups of the running coordinator: a consistent snapshot of its database, plus the key that decrypts it.
+// Backups are built in memory and need no free disk space.
 
 import packageJson from "../../package.json" with { type: "json" };
 import type { EpochChain } from "../core/model/lease.ts";
@@ -21,8 +22,9 @@ export type BackupInput = {
 };
 
 /**
- * Makes one backup at a time, because each needs several times the database's size in memory. `isOwn`: for the copies on the nodes. These wait for their turn,
- * and a user's backup waits for them.
+ * Creates one backup at a time, because each needs several times the database's size in memory. `isStateBackup` marks
+ * the automatic backups that are stored on nodes. These are queued. A user's backup also waits in the queue, but fails
+ * if another user's backup is in progress.
  */
 export function createBackups(input: BackupInput): (isOwn?: boolean) => Promise<PackedBackup> {
   const turns = new OneByOne();
@@ -54,7 +56,8 @@ async function make({ copy, clock, queue, chain, options, secretKey }: BackupInp
   };
   return await packBackup(about, {
     "davit.db": bytes,
-    // replaces the log of an older data directory that the backup is unpacked over; the old log would damage this database
+    // If the backup is unpacked over an older data directory, this empty file replaces the old write-ahead log, which
+    // would corrupt the database.
     "davit.db-wal": new Uint8Array(0),
     "secret.key": secretKey,
   });

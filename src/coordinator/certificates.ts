@@ -1,4 +1,4 @@
-// Creates the certificate loop from the options of `davit up`: the ACME server, its CA file, and the DNS hook.
+// Creates the certificate controller from the options of `davit up`: the ACME server, its CA file, and the DNS hook.
 
 import { readFileSync } from "node:fs";
 import { seal, unseal } from "../auth/seal.ts";
@@ -54,7 +54,7 @@ function readCa(path: string): string {
   }
 }
 
-/** A number from 0 to 1 that is always the same for a name. */
+/** Returns a function that maps a name to a stable number from 0 to 1. */
 export function unitBy(hasher: Hasher): (name: string) => number {
   return (name) => Number.parseInt(hasher.hash(name).slice(0, 8), 16) / 0xffffffff;
 }

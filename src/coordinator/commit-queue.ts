@@ -1,7 +1,7 @@
-// All changes of the state go through this queue. Each change is a pure function of the committed state. Waiting changes are written in one
-// transaction (group commit), and one transaction runs at a time. Memory is updated only after the data is on disk. If the result of a write is
-// unknown, the process exits, because memory and disk may differ. If the wall clock was set, stored times that measure a duration are moved
-// first, so that they fit to new ones.
+// Serialises all changes to the state. Each change is a mutation: a pure function of the committed state. Pending
+// mutations are written in one transaction (group commit), one transaction at a time, and memory is updated only after
+// the data is on disk. If the outcome of a write is unknown, the process exits, because memory and disk may differ. If
+// the wall clock has jumped, stored timestamps that measure durations are first shifted by the same amount.
 
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";
@@ -16,7 +16,10 @@ export type Draft = {
   readonly events?: readonly EventDraft[];
   readonly audit?: readonly AuditDraft[];
 };
-/** Builds a draft from the state at the time when it runs. Throws DavitError to refuse the change. An empty draft commits nothing. Must be pure. */
+/**
+ * A pure function that computes a commit request from the current state. It throws DavitError to reject the change. An
+ * empty request commits nothing.
+ */
 export type Build<Result> = (state: State) => Draft & { readonly result: Result };
 export type Outcome<Result> = {
   readonly result: Result;
@@ -26,9 +29,12 @@ export type Outcome<Result> = {
 
 export type CommitListener = (changes: readonly Change[], revision: number, events: readonly DavitEvent[]) => void;
 
-/** Maximum number of builds in one transaction. It limits how many changes fail together if one guard fails. */
+/** Maximum number of mutations in one transaction. Limits how many fail together if one precondition fails. */
 const MAX_GROUP = 64;
-/** Maximum number of waiting builds. More are refused, so that a slow disk leads to errors and not to growing memory. */
+/**
+ * Maximum number of pending mutations. Further ones are rejected, so that a slow disk causes errors instead of
+ * unbounded memory use.
+ */
 const MAX_WAITING = 1_000;
 
 type Waiting = {
@@ -56,7 +62,7 @@ export class CommitQueue {
     readonly epoch: number;
     readonly state: MutableState;
     readonly revision: number;
-    /** Called once if the result of a commit is unknown, or if another coordinator took over the store. */
+    /** Called once if the outcome of a commit is unknown, or if another coordinator has taken over the store. */
     readonly fatal: (error: DavitError) => void;
   }) {
     this.#store = input.store;
@@ -76,15 +82,18 @@ export class CommitQueue {
     return this.#revision;
   }
 
-  /** Calls `listener` after each commit, in order of revisions, when the state is updated. The result unsubscribes it. */
+  /**
+   * Calls `listener` after each commit, in revision order, once the state is updated. Returns a function that
+   * unsubscribes.
+   */
   onCommit(listener: CommitListener): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
   /**
-   * Resolves when the change is on disk and visible. Rejects with the error of `build`, DiskFullError, `unavailable`, `storage_failed` or
-   * `forked_history`.
+   * Resolves when the change is on disk and visible. Rejects with the mutation's error, DiskFullError, `unavailable`,
+   * `storage_failed` or `forked_history`.
    */
   commit<Result>(build: Build<Result>): Promise<Outcome<Result>> {
     if (this.#closed !== undefined) return Promise.reject(this.#closed);
@@ -101,14 +110,14 @@ export class CommitQueue {
     });
   }
 
-  /** Refuses new commits, and resolves when those in progress are done. */
+  /** Rejects new commits, and resolves when the pending ones have finished. */
   async close(reason: string): Promise<void> {
     this.#closed ??= new DavitError("unavailable", `cannot save the change: ${reason}`);
     await this.#running;
   }
 
   async #run(): Promise<void> {
-    // let callers of the same turn join this group
+    // Yield once, so that commits requested in the same tick join this batch.
     await Promise.resolve();
     while (this.#waiting.length > 0) {
       const group = this.#waiting.splice(0, MAX_GROUP);
@@ -120,7 +129,7 @@ export class CommitQueue {
 
   #build(group: readonly Waiting[]): Ready[] {
     const moved = this.#moved();
-    // a later build must see the changes of earlier builds in its group
+    // A mutation must see the changes of earlier mutations in its batch.
     const scratch = group.length + moved.length > 1 ? copyState(this.#state) : undefined;
     const ready: Ready[] = [...moved];
     for (const { draft } of moved) if (scratch !== undefined) applyChanges(scratch, draft.changes);
@@ -136,7 +145,7 @@ export class CommitQueue {
     return ready;
   }
 
-  /** Changes that correct stored times after the clock was set. No caller waits for them. */
+  /** Returns the changes that shift stored timestamps after a clock jump. No caller waits for them. */
   #moved(): readonly Ready[] {
     const clock = this.#clock;
     const clocks = { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() };
@@ -180,7 +189,7 @@ export class CommitQueue {
         ? error
         : new DavitError("storage_failed", `cannot save the change: ${reasonOf(error)}`, { cause: error });
     for (const one of ready) one.reject(known);
-    // refused before anything was written, so the state is unchanged
+    // The store rejected the commit before writing anything, so the state is unchanged.
     if (known.code === "out_of_sequence" || known instanceof DiskFullError) return;
     this.#closed = known;
     for (const one of this.#waiting.splice(0)) one.reject(known);
@@ -189,8 +198,8 @@ export class CommitQueue {
 }
 
 /**
- * The guards that the store can check: those about the state before the group. A guard on a record that an earlier draft of the same group changes is
- * left out. The build has already seen that change.
+ * Returns the preconditions that the store can check, which are those on the state before the batch. A precondition is
+ * skipped if an earlier request in the batch changes its record, because the mutation has already seen that change.
  */
 function outerGuards(drafts: readonly Draft[]): readonly Guard[] {
   const changed = new Set<string>();
@@ -202,7 +211,7 @@ function outerGuards(drafts: readonly Draft[]): readonly Guard[] {
   return outer;
 }
 
-/** Gives each caller the events of its own draft. The store numbers events in the order of the drafts. */
+/** Resolves each caller with the events of its own request. The store returns events in request order. */
 function shareOut(ready: readonly Ready[], revision: number, events: readonly DavitEvent[]): void {
   let from = 0;
   for (const one of ready) {

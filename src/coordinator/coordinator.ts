@@ -1,5 +1,5 @@
-// Connects the parts of the coordinator: the queue, the loops and the sessions. It makes no decisions. Each arrow of the diagram in docs/internals.md
-// is a line below.
+// Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. It
+// makes no decisions itself.
 
 import { isLost, lagging } from "../core/facts/nodes.ts";
 import type { DavitError } from "../core/model/errors.ts";
@@ -43,20 +43,23 @@ export type CoordinatorInput = {
   readonly reconnectMs: ReconnectPolicy;
   readonly trust: Trust;
   readonly unseal: (sealed: string) => string;
-  /** Called if this coordinator must exit, because most agents follow another chain of epochs. */
+  /** Called if this coordinator must exit because most agents follow a different epoch chain. */
   readonly fatal: (error: DavitError) => void;
-  /** Tells the SSH part that a node was removed. */
+  /** Notifies the SSH layer that a node was removed. */
   readonly forget: (id: NodeId) => void;
 };
 
-/** How many sessions were opened with a node, and whether it is ready and its network is applied since the last one. */
+/**
+ * The number of sessions opened with a node, and whether the node is ready and has applied routes since its latest
+ * session opened.
+ */
 export type Contact = { readonly sessions: number; readonly isSettled: boolean };
 
 type Acknowledged = { readonly inReach: number; readonly byAll: number };
 
 export class Coordinator {
   readonly context: ControllerContext;
-  /** The controllers that also run in the simulator, in the order in which they start. */
+  /** The controllers that also run in the simulator, in start order. */
   readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
   readonly #measured = new Map<NodeId, Measured>();
@@ -73,7 +76,7 @@ export class Coordinator {
   readonly #scale: ScaleLoop;
   readonly #listeners = new Set<() => void>();
   readonly #contacts = new Map<NodeId, Contact>();
-  /** What the nodes had acknowledged at the last look. Undefined when the set of nodes that count has changed. */
+  /** The applied route revisions at the last check. Reset to undefined when node presence changes. */
   #known: Acknowledged | undefined;
   #isRoutesCheckScheduled = false;
 
@@ -123,7 +126,7 @@ export class Coordinator {
       const touched = this.#index.follow(changes, queue.state);
       this.#routes.follow(changes, queue.state);
       if (changes.some((change) => change.kind === "node")) this.#nodesChanged();
-      // agents receive new keys when a session is opened
+      // Agents receive new keys only when a session is opened.
       if (changes.some((change) => change.kind === "issuerKey")) this.#sessions.reopen("the signing keys changed");
       this.#sessions.pushRoutes();
       this.#sessions.pushWork(touched);
@@ -131,7 +134,7 @@ export class Coordinator {
     });
   }
 
-  /** The input of the planner: a committed state, and what is only measured, such as the presence of nodes. */
+  /** Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence. */
   worldOf(state: State): World {
     return {
       state,
@@ -146,19 +149,22 @@ export class Coordinator {
     };
   }
 
-  /** The same for decisions: updates the presence of nodes first, in case this process was paused. */
+  /** Like `worldOf`, but refreshes node presence first, in case this process was paused. Use it for decisions. */
   #judgedWorldOf(state: State): World {
     this.#presence.catchUp();
     return this.worldOf(state);
   }
 
-  /** True if the planner has nothing to do until something changes or a planned time comes. @internal The simulator checks it. */
+  /**
+   * True if the planner has nothing to do until the next change or scheduled wake-up. @internal The simulator checks
+   * it.
+   */
   get isAtRest(): boolean {
     return this.#loop.isAtRest;
   }
 
   isReady(id: NodeId): boolean {
-    // a removed node is no longer judged, but stays in this map for a moment
+    // A removed node stays in the presence map for a moment, so check the state too.
     return this.#input.queue.state.node.has(id) && this.#presence.presence.get(id) === "ready";
   }
 
@@ -167,28 +173,31 @@ export class Coordinator {
     return { sessions, isSettled: isSettled && this.isReady(id) };
   }
 
-  /** Why a node is not connected, or what cannot be sent to it; empty if all is well. */
+  /**
+   * Returns the reason why a node is disconnected, or the errors about data that cannot be sent to it. Empty if there
+   * is no problem.
+   */
   messageOf(id: NodeId): string {
     if (!this.#sessions.isOpen(id)) return this.refusalOf(id) ?? this.#sessions.messageOf(id);
     return [...this.#sessions.workProblemsOf(id), ...this.#routes.problems].join("; ");
   }
 
-  /** Of a node that refuses this coordinator: why, and the command that repairs it. */
+  /** If the node refuses this coordinator, returns the reason and the command that fixes it. */
   refusalOf(id: NodeId): string | undefined {
     return this.#answers.refusalOf(id);
   }
 
-  /** Whether a node is not connected because its agent's version does not work with this coordinator. */
+  /** True if the node is disconnected because its agent version is incompatible with this coordinator. */
   needsUpgrade(id: NodeId): boolean {
     return this.#sessions.needsUpgrade(id);
   }
 
-  /** Names of the connected nodes that have not applied the routes of a revision. */
+  /** Returns the names of the connected nodes that have not yet applied the routes of this revision. */
   laggingBehind(revision: number): readonly string[] {
     return lagging(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
   }
 
-  /** Network problems that nodes reported, by name of the node. */
+  /** Returns the network errors that nodes have reported, keyed by node name. */
   networkTroubles(): ReadonlyMap<string, string> {
     const { state } = this.#input.queue;
     const troubles = [...state.node.values()].map(
@@ -197,12 +206,12 @@ export class Coordinator {
     return new Map(troubles.flatMap(([name, why]) => (why === undefined ? [] : [[name, why] as const])));
   }
 
-  /** For how many milliseconds a connected node has had routes that it has not applied. */
+  /** Returns how long a connected node has had unapplied routes. */
   routesBehindMs(id: NodeId): number {
     return this.#sessions.routesBehindMs(id);
   }
 
-  /** Calls back after each commit and each change of presence. */
+  /** Calls the listener after each commit and each change of node presence. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
@@ -226,16 +235,16 @@ export class Coordinator {
     }
   }
 
-  /** Runs once per turn of the event loop, however many nodes reported, because it looks at all nodes. */
+  /** Scans all nodes, so it runs once per event loop turn, however many nodes have reported. */
   #lookAtAcknowledged(): void {
     this.#isRoutesCheckScheduled = false;
     const known = this.#known;
     this.#known = this.#acknowledged();
-    // the planner uses only these two values
+    // The planner depends only on these two values.
     if (this.#known.inReach !== known?.inReach || this.#known.byAll !== known.byAll) this.#loop.recheckClusterWide();
   }
 
-  /** The newest routes that every node has applied. */
+  /** Returns the newest routes revision that all nodes have applied, both with and without the lost nodes. */
   #acknowledged(): Acknowledged {
     const world = this.worldOf(this.#input.queue.state);
     let [inReach, byAll] = [Infinity, Infinity];
@@ -298,7 +307,8 @@ export class Coordinator {
       welcomed: (id, { node, tasks }) => {
         this.#answers.accepted(id);
         const committed = this.#observations.greeting(id, node, tasks);
-        // wait only for a node that was lost: what is known of others is good enough, and their heartbeats must count while the disk is slow
+        // Wait for the commit only if the node was lost. The stored status of other nodes is recent enough, and their
+        // heartbeats must count even while the disk is slow.
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
       observed: (id, frame) => this.#observations.tasks(id, frame.tasks, frame.gone),

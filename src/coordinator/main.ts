@@ -1,5 +1,5 @@
-// `davit up`: reads the options, opens the data directory, starts the coordinator with its real ports, serves the API, and shuts down cleanly on a
-// signal. Errors are printed without a stack trace.
+// Implements `davit up`: parses the options, opens the data directory, starts the coordinator with its real adapters,
+// serves the API, and shuts down gracefully on a signal. Errors are printed without a stack trace.
 
 import { mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -45,7 +45,7 @@ import { createRestorer } from "./restore/restorer.ts";
 import { historyFileIn } from "./usage/history-file.ts";
 import { UsageMeter } from "./usage/usage-meter.ts";
 
-/** Restores the state from the newest copy on a node; resolves with an exit code. */
+/** Restores the state from the newest state backup on a node. Resolves with an exit code. */
 export type RestoreFrom = (node: string, dataDir: string) => Promise<number>;
 
 /** Runs `davit up`, and resolves with its exit code. */
@@ -67,7 +67,7 @@ export async function runCoordinator(argv: readonly string[], restoreFrom: Resto
   }
 }
 
-/** What `davit restore` does with the data of a coordinator. */
+/** Creates the restorer that `davit restore` uses on a coordinator's data directory. */
 export function createDataRestorer(): Restorer {
   const clock = createSystemClock();
   return createRestorer({
@@ -159,7 +159,7 @@ type Adapters = {
   readonly log: Log;
 };
 
-/** Opens the data directory, or creates it. Throws if a part of it is missing. */
+/** Opens or creates the data directory. Throws if one of its files is missing. */
 async function openData(options: UpOptions, adapters: Adapters, fatal: (error: DavitError) => void) {
   const { dataDir, acceptsLoss } = options;
   checkDataDir(dataDir);
@@ -172,7 +172,7 @@ async function openData(options: UpOptions, adapters: Adapters, fatal: (error: D
       ...begun,
     };
   } catch (error) {
-    // a remaining log would damage a database that replaces this one
+    // Close the store, because a leftover write-ahead log would corrupt a database that replaces this one.
     await store.close().catch(() => undefined);
     throw error;
   }
@@ -202,7 +202,7 @@ async function open(store: Store, options: UpOptions, adapters: Adapters, fatal:
   return { secretKey, recoveryKey, ...begun };
 }
 
-/** Checks options that cannot change after the first start. */
+/** Throws if an option differs from a setting that cannot change after the first start. */
 function checkFixed(cluster: Cluster, options: UpOptions): void {
   const fixed = [
     ["address pool", "--address-pool", cluster.addressPool, options.isPoolGiven ? options.addressPool : undefined],
@@ -225,7 +225,7 @@ type AssembleInput = Opened & {
   readonly fatal: (error: DavitError) => void;
 };
 
-/** What both the API and the work on hosts need. */
+/** Returns the dependencies that both the API and the host operations need. */
 function sharedParts({
   adapters,
   options,
@@ -239,7 +239,7 @@ function sharedParts({
   };
 }
 
-/** Creates the real ports, the coordinator, its certificates, its work on hosts, and its API. */
+/** Creates the real adapters, the coordinator, its controllers, the host operations and the API backend. */
 function assemble(input: AssembleInput) {
   const { secretKey, recoveryKey, store, queue, chain, epoch, backup, options, adapters, fatal } = input;
   const { clock, hasher } = adapters;
@@ -291,7 +291,7 @@ function assemble(input: AssembleInput) {
   return { backend, links, signer, trust, runner };
 }
 
-/** Only in a terminal: a log is read by others, and kept. */
+/** Prints a new recovery key only on a terminal, because logs are stored and read by others. */
 function tellNewKey(log: Log, { text, isNew }: RecoveryKey): void {
   if (isNew && process.stderr.isTTY) process.stderr.write(`${describeRecoveryKey(text)}\n`);
   else if (isNew) log.info("print the recovery key with davit recovery-key, and keep it outside of the cluster");

@@ -1,4 +1,4 @@
-// The options of `davit up`. Pure.
+// Parses and validates the options of `davit up`. Pure.
 
 import { homedir } from "node:os";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ export type UpOptions = {
   /** Undefined if not given. Cannot change after the first start. */
   readonly encryption?: "wireguard" | "off";
   readonly meshPort?: number;
-  /** Undefined: the API is available on the Unix socket only. */
+  /** If undefined, the API is available only on the Unix socket. */
   readonly listen?: { readonly host: string; readonly port: number };
   /** Settings for public certificates. */
   readonly acme: {
@@ -31,13 +31,13 @@ export type UpOptions = {
     readonly dnsHook?: string;
   };
   readonly logLevel: (typeof LEVELS)[number];
-  /** Starts with a database whose write-ahead log is missing. */
+  /** Allows starting with a database whose write-ahead log is missing. */
   readonly acceptsLoss: boolean;
-  /** A node, as user@host: before the start, the state is restored from the newest copy there. */
+  /** A node, as user@host. Before the start, the state is restored from the newest state backup on it. */
   readonly restoreFrom?: string;
-  /** Options as they were given, without the data directory: a backup contains them. */
+  /** The options as typed, without the data directory. Backups include them. */
   readonly given: Readonly<Record<string, string>>;
-  /** A single action instead of running the coordinator. */
+  /** An action to run once instead of starting the coordinator. */
   readonly only?: "check" | "print-formats" | { readonly toSchema: number };
 };
 
@@ -70,7 +70,7 @@ These do one thing, then exit:
 SIGINT and SIGTERM stop the coordinator. Containers keep running.
 `;
 
-/** Reads the arguments after `up`. Throws `invalid_input`. */
+/** Parses the arguments after `up`. Throws `invalid_input`. */
 export function readUpOptions(
   argv: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
@@ -133,7 +133,7 @@ function parse(argv: readonly string[]) {
       },
     }).values;
   } catch (error) {
-    // Node adds advice about its own syntax after the first sentence
+    // Keep only the first sentence, because Node appends advice about its own syntax.
     const reason = reasonOf(error).replace(/\. .*$/s, "");
     throw new DavitError("invalid_input", `cannot start the coordinator: ${reason}`, {
       wayOut: "davit up --help shows its options. To start a Compose file, run davit deploy -f compose.yaml",

@@ -1,4 +1,5 @@
-// What makes a lost coordinator replaceable: the recovery key, and the copies of the state on the nodes that it opens.
+// Sets up recovery from a lost coordinator: state backups that are stored on the nodes and encrypted with the recovery
+// key.
 
 import type { RecoveryView } from "../contract/system.ts";
 import { sealCopy } from "../auth/recovery-key.ts";

@@ -1,12 +1,12 @@
-// Writes refused requests to the audit log. They are combined in memory and written every few seconds, so a client that is refused ten thousand times
-// causes one entry and no load on the disk.
+// Writes denied requests to the audit log. They are aggregated in memory and written every few seconds, so a client
+// that is denied ten thousand times causes one entry and no disk load.
 
 import type { AuditDraft } from "../core/model/records.ts";
 import { addRefusal, type Refusals } from "../core/model/refusals.ts";
 import type { Store } from "../ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
-/** Time between writes. A crash loses at most this much. */
+/** Time between writes. A crash loses at most the entries of one interval. */
 export const WRITE_MS = 5_000;
 
 type RefusalLogInput = {
@@ -33,7 +33,7 @@ export class RefusalLog extends Controller {
     return WRITE_MS;
   }
 
-  /** Writes the waiting entries. If that fails, it keeps them for the next try and rejects. */
+  /** Writes the pending entries. On failure, keeps them for the next attempt and rejects. */
   override async flush(): Promise<void> {
     const refusals = [...this.#waiting.values()].flatMap((byActor) => [...byActor.values()]);
     if (refusals.length === 0) return;

@@ -1,5 +1,6 @@
-// Sends encrypted copies of the state to the nodes: some seconds after a change, then at most every two minutes, and at an orderly stop. So a lost coordinator
-// can be rebuilt from any node. What a node does not take is tried again with the next copy, and holds nobody up.
+// Sends encrypted state backups to the nodes, so that a lost coordinator can be rebuilt from any node. A backup is sent
+// a few seconds after a change, at most every two minutes, and at a graceful shutdown. A failed upload blocks nothing
+// and is retried with the next backup.
 
 import type { RecoveryView } from "../contract/system.ts";
 import { reasonOf } from "../core/model/errors.ts";
@@ -9,18 +10,18 @@ import type { Change, Node } from "../core/model/records.ts";
 import { type CopyHeader, copyName } from "../core/model/state-copy.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
-/** Several changes often come together. */
+/** Not immediately after a change, because changes often arrive in bursts. */
 const LOOK_EVERY_MS = 10_000;
 export const COPY_EVERY_MS = 120_000;
-/** The process must end in time, and nodes may be unreachable. */
+/** Limits the final backup at shutdown, because the process must exit in time and nodes may be unreachable. */
 const LAST_COPY_MS = 4_000;
-/** What agents report themselves when they connect again. */
+/** Changes of these kinds need no backup, because agents report them again when they reconnect. */
 const OBSERVED: ReadonlySet<Change["kind"]> = new Set(["taskStatus", "nodeStatus"]);
 
 export type StateCopiesInput = {
   readonly backup: () => Promise<PackedBackup>;
   readonly seal: (header: CopyHeader, backup: Uint8Array) => Uint8Array;
-  /** Connected nodes whose agents can take a copy. */
+  /** Returns the connected nodes whose agents can store a state backup. */
   readonly nodes: () => readonly Node[];
   readonly send: (node: Node, name: string, copy: Uint8Array) => Promise<void>;
 };
@@ -31,7 +32,7 @@ export class StateCopies extends Controller {
   readonly #input: StateCopiesInput;
   readonly #kept = new Map<NodeId, Kept>();
   readonly #problems = new Map<NodeId, string>();
-  /** The newest revision that is worth a copy. A start counts as a change. */
+  /** The newest revision that needs a backup. A coordinator start counts as a change. */
   #wanted: number;
   #sending: Promise<void> | undefined;
 
@@ -49,20 +50,20 @@ export class StateCopies extends Controller {
     return LOOK_EVERY_MS;
   }
 
-  /** Sends the last changes. Takes some seconds at most. */
+  /** Sends a final backup with the latest changes. Takes a few seconds at most. */
   override async flush(): Promise<void> {
     const { clock } = this.context;
     const tooLong = Promise.withResolvers<void>();
     const timer = clock.after(LAST_COPY_MS, tooLong.resolve);
     const last = async (): Promise<void> => {
-      // a backup in progress may lack the last changes, and its failure is no reason to skip them
+      // Wait for a running backup, then send another: it may lack the latest changes. Ignore its failure.
       await this.#sending?.catch(() => undefined);
       await this.#look(0);
     };
     await Promise.race([last(), tooLong.promise]).finally(() => timer.cancel());
   }
 
-  /** The copies that were sent since this start, by name of the node. */
+  /** Lists each node's latest backup since this coordinator started, sorted by node name. */
   list(): RecoveryView["copies"] {
     const { node: nodes } = this.context.queue.state;
     return [...nodes.values()]

@@ -1,9 +1,9 @@
-// The files of the page, bundled from page/. Run from source, davit bundles them when the dashboard starts. For the binary, scripts/build.ts
-// replaces this module with its result.
+// Bundles the dashboard's static files from page/. When davit runs from source, this happens at the start of the
+// dashboard. For the binary, scripts/build.ts replaces this module with the bundled result.
 
 import { basename, join } from "node:path";
 
-/** By path. `gzip` is base64. */
+/** The static files by URL path. `gzip` is the compressed content in base64. */
 export type Assets = Readonly<Record<string, { readonly type: string; readonly gzip: string }>>;
 
 const PAGE = join(import.meta.dirname, "page");
@@ -14,7 +14,7 @@ export async function loadAssets(): Promise<Assets> {
   return (await bundlePage()).assets;
 }
 
-/** `inputs`: the files that went into it, for the list of licenses. */
+/** Bundles the page. `inputs` lists the bundled source files, for the list of licenses. */
 export async function bundlePage(): Promise<{ readonly assets: Assets; readonly inputs: readonly string[] }> {
   const { outputs, metafile } = await Bun.build({
     entrypoints: BUNDLED.map((name) => join(PAGE, name)),

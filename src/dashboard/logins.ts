@@ -1,5 +1,5 @@
-// Who may use the dashboard. A code works once and becomes a session of two halves: a cookie, which scripts cannot read, and a key in the
-// page's storage. The cookie alone would not do, because browsers send it to every port of 127.0.0.1.
+// Manages logins to the dashboard. A one-time code is exchanged for a session with two parts: an HttpOnly cookie, and a
+// key in the page's storage. A cookie alone is not enough, because browsers send it to every port of 127.0.0.1.
 
 import { createHash, randomBytes } from "node:crypto";
 
@@ -9,12 +9,12 @@ export class Logins {
   #code = secret();
   readonly #sessions = new Set<string>();
 
-  /** The code for the next browser. */
+  /** The one-time code for the next login. */
   get code(): string {
     return this.#code;
   }
 
-  /** Undefined if the code is wrong or used. */
+  /** Exchanges the code for a session. Returns undefined if the code is wrong or was already used. */
   redeem(code: string): Session | undefined {
     if (digest(code) !== digest(this.#code)) return undefined;
     this.#code = secret();
@@ -32,7 +32,7 @@ function secret(): string {
   return randomBytes(16).toString("hex");
 }
 
-/** Secrets are compared by digest, so the time that it takes says nothing about them. */
+/** Secrets are compared by their digests, which prevents timing attacks. */
 function digest(...parts: readonly string[]): string {
   return createHash("sha256").update(JSON.stringify(parts)).digest("hex");
 }

@@ -1,7 +1,8 @@
-// Items of one stream on their way to the page. The next batch goes out when the page has handled the last one, so a flood of log lines
-// neither freezes the tab nor delays its other calls. Beyond a limit the oldest items are dropped, and the page is told.
+// Buffers the items of one stream for the dashboard page. The next batch is sent only after the page has handled the
+// previous one, so a flood of log lines neither freezes the tab nor delays its other calls. If the buffer is full, the
+// oldest items are dropped and their number is reported to the page.
 
-/** Some ten thousand lines: more than the page keeps. */
+/** Buffer limit: tens of thousands of log lines, which is more than the page keeps. */
 const MAX_WAITING_CHARS = 4 * 1024 * 1024;
 
 type Send = (items: readonly unknown[], skipped: number) => void;
@@ -28,7 +29,7 @@ export class Outbox {
     if (!this.#isPageBusy) this.flush();
   }
 
-  /** Sends what waits: the page asked for more, or the stream ends. */
+  /** Sends the buffered items. Called when the page asks for more, and when the stream ends. */
   flush(): void {
     const items = this.#waiting.map(({ item }) => item);
     this.#isPageBusy = items.length > 0;

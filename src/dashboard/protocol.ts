@@ -1,10 +1,10 @@
-// What the page and `davit dashboard` say to each other. All calls of a tab share one WebSocket: browsers allow only six HTTP connections
-// to an origin, which a few tabs with logs would use up.
+// Defines the messages between the dashboard page and the `davit dashboard` server. All calls of a tab share one
+// WebSocket, because browsers allow only six HTTP connections per origin, and a few tabs with logs would use them up.
 
 import type { Api, JsonRoute } from "../contract/api.ts";
 import type { ErrorCode, ErrorDetail } from "../core/model/errors.ts";
 
-/** The page may ask these and no others: backups, keys and tokens never reach a browser. */
+/** The only JSON routes that the page may call, so that backups, keys and tokens never reach a browser. */
 export const ASKED_ROUTES = [
   "GET /v1/version",
   "GET /v1/audit",
@@ -43,19 +43,22 @@ export const FOLLOWED_ROUTES = [
 ] as const satisfies readonly (keyof Api)[];
 export type FollowedRoute = (typeof FOLLOWED_ROUTES)[number];
 
-/** Of all files of one deployment together: what the configs of a stack may have. */
+/** Maximum total size of the files of one deploy. It equals the limit for the configs of a stack. */
 export const MAX_UPLOAD_BYTES = 8 * 1024 * 1024;
 
-/** A Compose project as the user put it into the page. */
+/** A Compose project that the user entered in the page. */
 export type Upload = {
-  /** Empty: the name in the file. */
+  /** The stack name. If empty, the name in the Compose file is used. */
   readonly name: string;
   readonly compose: string;
-  /** In the form of .env. */
+  /** Variables in the format of a .env file. */
   readonly variables: string;
   /** Files next to the Compose file; `data` is base64. */
   readonly files: readonly { readonly name: string; readonly data: string }[];
-  /** The stack's index in the plan that the user agreed to. Absent: only make the plan. */
+  /**
+   * Set once the user has confirmed the plan; `index` is the stack's index in that plan. If absent, the deploy is a dry
+   * run.
+   */
   readonly confirmed?: { readonly index: number | undefined };
 };
 
@@ -67,7 +70,7 @@ export type Call =
   | { readonly kind: "deploy"; readonly upload: Upload }
   | ({ readonly kind: "shell"; readonly task: string } & Size);
 
-/** About a call that is open. `more`: the page has handled the last items. */
+/** A message about an open call. `more` means that the page has handled the last batch of items. */
 export type Control =
   | { readonly kind: "more" }
   | { readonly kind: "cancel" }
@@ -83,7 +86,7 @@ export type Failure = {
   readonly details?: readonly ErrorDetail[];
 };
 
-/** `skipped`: how many items before these were dropped, because the page did not keep up. */
+/** A message to the page. `skipped` is the number of earlier items that were dropped because the page was too slow. */
 export type ToPage = { readonly id: number } & (
   | { readonly kind: "items"; readonly items: readonly unknown[]; readonly skipped: number }
   | { readonly kind: "done"; readonly value: unknown }

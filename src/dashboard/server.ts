@@ -1,5 +1,6 @@
-// The server of `davit dashboard` on 127.0.0.1: the page's files, the login, and a WebSocket for each tab. The files hold nothing of the
-// cluster. Everything else needs a session, and must come from the page itself.
+// Runs the server of `davit dashboard` on 127.0.0.1. It serves the static files, the login, and one WebSocket for each
+// tab. The static files contain no cluster data; all other requests must come from the page's own origin, and need the
+// login code or a session.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
@@ -17,30 +18,30 @@ const HEADERS = {
   "referrer-policy": "same-origin",
   "cache-control": "no-store",
 };
-/** xterm.js writes inline styles. So it draws in a frame that allows them, and no connection. */
+/** xterm.js needs inline styles. So it runs in a frame whose policy allows them but forbids network connections. */
 const TERMINAL_POLICY = `${NOTHING}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
-/** Another name that leads here is a site that changed its DNS answer. The port differs behind a tunnel. */
+/** Any other host name indicates DNS rebinding. Any port is accepted, because the port differs behind a tunnel. */
 const OWN_HOST = /^(127\.0\.0\.1|localhost)(:\d{1,5})?$/;
-/** The only body is the code of a login. */
+/** The only request body is a login code. */
 const MAX_LOGIN_BYTES = 1_024;
 
 export type DashboardOptions = Upstream & {
   readonly assets: Assets;
-  /** 0: a free one. */
+  /** Port 0 selects any free port. */
   readonly port: number;
-  /** A browser has used the link, and there is a new one. */
+  /** Called after a browser has used the login link. `link()` then returns a new one. */
   readonly onLogin: () => void;
 };
 
 export type Dashboard = {
-  /** Logs in one browser. The code is in the fragment, which browsers send to nobody. */
+  /** Returns a one-time login link. The code is in the URL fragment, which browsers do not send in requests. */
   readonly link: () => string;
   readonly stop: () => void;
 };
 
 type Connection = { tab?: Tab };
 
-/** Throws `unavailable` if it cannot listen. */
+/** Starts the server. Throws `unavailable` if it cannot listen. */
 export function serveDashboard(options: DashboardOptions): Dashboard {
   const logins = new Logins();
   try {
@@ -75,7 +76,7 @@ async function answer(
   const { pathname } = new URL(request.url);
   if (!pathname.startsWith("/session/")) return file(assets, pathname, header("accept-encoding").includes("gzip"));
   if (header("origin") !== `http://${header("host")}`) return plain(403, "the request comes from another site");
-  // several dashboards share the browser's cookies
+  // Browsers share cookies between ports, so the name includes the port to keep several dashboards apart.
   const name = `davit-${server.port}`;
   if (pathname === "/session/login") {
     const session = logins.redeem(await request.text());
@@ -86,7 +87,7 @@ async function answer(
     });
   }
   const cookie = new Bun.CookieMap(header("cookie")).get(name) ?? "";
-  // a page is not told why a WebSocket was refused, so it can also ask without one
+  // Browsers do not reveal why a WebSocket was refused, so the page can also check its session with a plain request.
   const isSocket = pathname === "/session/socket";
   const key = header(isSocket ? "sec-websocket-protocol" : "davit-key");
   if (!logins.has({ cookie, key })) return plain(401, "not logged in");
@@ -114,7 +115,7 @@ function plain(status: number, text: string, headers: Readonly<Record<string, st
 function socketHandler(upstream: Upstream): Bun.WebSocketHandler<Connection> {
   return {
     maxPayloadLength: MAX_BODY_BYTES,
-    // otherwise messages would be dropped in silence; the page connects again
+    // Close the socket instead of silently dropping messages. The page then reconnects.
     closeOnBackpressureLimit: true,
     open: (socket) => {
       socket.data.tab = new Tab(upstream, (message) => void socket.send(JSON.stringify(message)));

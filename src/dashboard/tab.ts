@@ -1,4 +1,5 @@
-// The calls of one browser tab, passed on to the coordinator by the client that every command uses. The coordinator checks input and roles.
+// Forwards the calls of one browser tab to the coordinator, using the same API client as the CLI commands. The
+// coordinator validates the input and checks roles.
 
 import type { ExecStream } from "../client/exec.ts";
 import type { DavitClient } from "../client/types.ts";
@@ -7,7 +8,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { Outbox } from "./outbox.ts";
 import { ASKED_ROUTES, type Call, FOLLOWED_ROUTES, type FromPage, type ToPage, type Upload } from "./protocol.ts";
 
-/** A page has about five. */
+/** A page normally has about five open calls. */
 const MAX_OPEN_CALLS = 64;
 const SHELL = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
 
@@ -28,10 +29,10 @@ export class Tab {
     this.#send = send;
   }
 
-  /** Throws if the message is not one of the protocol. */
+  /** Handles a message from the page. Throws if the message violates the protocol. */
   receive(message: FromPage): void {
     const open = this.#calls.get(message.id);
-    // why a shell did not open is the result of its call
+    // If the shell failed to open, its own call reports the error, so it is ignored here.
     const inShell = (use: (shell: ExecStream) => void): void => void open?.shell?.then(use).catch(() => undefined);
     switch (message.kind) {
       case "more":

@@ -1,5 +1,6 @@
-// The layers and configurations of stored images, as files by digest. An upload grows in a file of its own, continues where it was cut off, and
-// gets its final name once its digest is right and it is on the disk. A file's modification time says when a push last counted on it.
+// Stores the layers and configurations of images as files named by digest. An upload is written to a partial file and
+// can resume after an interruption. It is renamed once its digest is verified and it is synced to disk. A file's
+// modification time records when a push last relied on it.
 
 import { createHash } from "node:crypto";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
@@ -10,17 +11,17 @@ import type { BlobSource } from "./config.ts";
 import { type Bytes, rangeOf } from "./streams.ts";
 
 const UNFINISHED = ".part";
-/** So long an interrupted push can continue. */
+/** How long an interrupted push can be resumed. */
 export const KEEP_UPLOADS_MS = 24 * 3_600_000;
-/** Stays free for the database, which is on the same disk. */
+/** Disk space that is kept free for the database, which is on the same disk. */
 const RESERVED_BYTES = 512 * 1024 * 1024;
 
-/** `offset`: how many of its bytes have arrived. */
+/** `offset` is the number of bytes that are already uploaded. */
 export type MissingBlob = { readonly digest: string; readonly offset: number };
 
 export class BlobStore implements BlobSource {
   readonly #folder: string;
-  /** Bytes that uploads under way may still write, by digest. */
+  /** The number of bytes that each running upload may still write, by digest. */
   readonly #arriving = new Map<string, number>();
 
   constructor(folder: string) {
@@ -31,7 +32,7 @@ export class BlobStore implements BlobSource {
     return sizeOfFile(this.#path(digest));
   }
 
-  /** A file that the disk has damaged is deleted, so that the next push sends it again. */
+  /** Reads a blob and verifies its digest. A corrupt file is deleted, so that the next push uploads it again. */
   async *read({ digest, sizeBytes }: ImageBlob): AsyncGenerator<Uint8Array> {
     await using file = await open(this.#path(digest));
     const hash = createHash("sha256");
@@ -44,7 +45,7 @@ export class BlobStore implements BlobSource {
     throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { wayOut: "push the image again" });
   }
 
-  /** What a push must send. The others are kept for it. */
+  /** Returns the blobs that a push must upload. Touches the existing ones, so that `sweep` keeps them for this push. */
   async missing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
     const missing: MissingBlob[] = [];
     for (const digest of new Set(digests)) {
@@ -54,12 +55,15 @@ export class BlobStore implements BlobSource {
     return missing;
   }
 
-  /** The push is over: from now on only an image keeps these. */
+  /** Ends a push's claim on these blobs. From now on they are kept only while an image uses them. */
   async release(blobs: readonly ImageBlob[]): Promise<void> {
     for (const { digest } of blobs) await this.#mark(digest, 0);
   }
 
-  /** Takes the bytes of a blob from `offset` on, all or some. Throws `conflict` if the upload is at another place, or somebody else sends it now. */
+  /**
+   * Appends some or all of a blob's bytes, starting at `offset`. Throws `conflict` if the stored upload ends at another
+   * offset, or another upload of the blob is running.
+   */
   async receive(blob: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
     const { digest, sizeBytes } = blob;
     if (this.#arriving.has(digest)) throw conflict(`another upload of ${digest} is under way`);
@@ -76,7 +80,7 @@ export class BlobStore implements BlobSource {
     }
   }
 
-  /** Deletes what no image has and no push counts on. */
+  /** Deletes files that no image uses and no recent push relies on. */
   async sweep(isNeeded: (digest: string) => boolean, nowMs: number): Promise<void> {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
@@ -126,7 +130,7 @@ export class BlobStore implements BlobSource {
     );
   }
 
-  /** False if there is no such blob. */
+  /** Sets the blob's modification time. Returns false if the blob does not exist. */
   #mark(digest: string, atMs: number): Promise<boolean> {
     return utimes(this.#path(digest), atMs / 1_000, atMs / 1_000).then(
       () => true,

@@ -1,20 +1,23 @@
-// The configuration of an image, as far as davit needs it: its platform and its layers. It comes from users' files, so nothing in it is taken on trust.
+// Reads the platform and layers from an image's configuration. The data comes from users' files, so it is validated.
 
 import { DavitError } from "../core/model/errors.ts";
 import { blobsOf, DIGEST, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
 import { type Bytes, textOf } from "./streams.ts";
 
-/** Registries take manifests up to this size. */
+/** Registries accept manifests up to this size. */
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
 
-/** Blobs by digest: an unpacked archive, or the coordinator's store. */
+/** Provides blobs by digest, from an unpacked archive or the coordinator's blob store. */
 export type BlobSource = {
-  /** Undefined if it is not there. */
+  /** Returns undefined if the blob does not exist. */
   sizeOf(digest: string): Promise<number | undefined>;
   read(blob: ImageBlob): Bytes;
 };
 
-/** The image that has this configuration. Throws `invalid_input` if it is none, or if a part is missing. */
+/**
+ * Reads the image whose configuration has this digest. Throws `invalid_input` if the configuration is invalid or a blob
+ * is missing.
+ */
 export async function readContent(source: BlobSource, digest: string): Promise<ImageContent> {
   const config = await blobIn(source, digest);
   const json = await readJson(source, digest);
@@ -44,7 +47,7 @@ export async function readJson(source: BlobSource, digest: unknown): Promise<unk
   }
 }
 
-/** What stands at a path in JSON of unknown form. */
+/** Returns the value at a path in unvalidated JSON, or undefined. */
 export function field(json: unknown, ...path: readonly string[]): unknown {
   let value = json;
   for (const key of path) value = typeof value === "object" && value !== null ? Reflect.get(value, key) : undefined;

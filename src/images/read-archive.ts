@@ -1,5 +1,6 @@
-// Reads what `docker save` writes, with either image store, and OCI archives. All files of the archive are decompressed into one temporary file and
-// found by their digests. So no name in an archive becomes a path, and the file has no name itself: nothing stays behind, however the process ends.
+// Reads OCI archives and the output of `docker save` from either image store. All entries are decompressed into one
+// temporary file and looked up by digest, so no name in the archive is ever used as a path. The file is unlinked at
+// once, so nothing is left behind however the process ends.
 
 import { createHash } from "node:crypto";
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
@@ -13,14 +14,17 @@ import { type Bytes, decompressed, rangeOf } from "./streams.ts";
 
 /** Older engines write four entries for each layer. */
 const MAX_ENTRIES = 20_000;
-/** Manifests in one archive, those of other platforms included. */
+/** Limit for the manifests in one archive, including those of other platforms. */
 const MAX_MANIFESTS = 1_000;
 
 export type ArchivedImage = ImageContent & { readonly names: readonly string[] };
 export type Archive = BlobSource &
   AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): Bytes };
 
-/** `folder`: where the temporary file takes up room. Throws `invalid_input`, `too_large`, `storage_failed`, or the DavitError of `bytes`. */
+/**
+ * Unpacks an archive into a temporary file in `folder`. Throws `invalid_input`, `too_large`, `storage_failed`, or a
+ * DavitError from `bytes`.
+ */
 export async function readArchive(bytes: Bytes, folder: string): Promise<Archive> {
   const files = new Files(await temporaryFile(folder), folder);
   try {
@@ -101,7 +105,7 @@ async function unpack(bytes: Bytes, files: Files): Promise<void> {
     for await (const entry of entries) {
       if (++count > MAX_ENTRIES)
         throw new DavitError("too_large", `it has more than ${MAX_ENTRIES} files, so it is not an image`);
-      // a link stands for a layer that is there twice, and its digest finds the other one
+      // skip links: they point to a duplicate layer, which is found by its digest anyway
       if (entry.header.type === "file") await files.add(entry.header.name, decompressed(entry as Bytes));
       else entry.resume();
     }
@@ -136,7 +140,10 @@ async function listedByDocker(files: Files): Promise<readonly Listed[]> {
   }));
 }
 
-/** An index lists manifests and further indexes, also of platforms that were not saved, and attestations, whose platform is "unknown". */
+/**
+ * Lists the images in index.json. An index can list manifests and nested indexes. This skips platforms that were not
+ * saved, and attestations, whose platform is "unknown".
+ */
 async function listedByIndex(files: Files): Promise<readonly Listed[]> {
   const found: Listed[] = [];
   const queue: { readonly digest: unknown; readonly name?: unknown }[] = [{ digest: files.digestOf.get("index.json") }];
@@ -153,7 +160,10 @@ async function listedByIndex(files: Files): Promise<readonly Listed[]> {
   return found;
 }
 
-/** The standard annotation is a whole name for Podman, and only a tag for others. */
+/**
+ * Returns the image name of an index entry. Podman writes the full name in the standard annotation, but other tools
+ * write only the tag.
+ */
 function nameIn(entry: unknown): unknown {
   const standard = field(entry, "annotations", "org.opencontainers.image.ref.name");
   return (

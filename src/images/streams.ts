@@ -1,4 +1,5 @@
-// Bytes of any amount as they come: compressed, decompressed, read from a file, or given up when they stop. The reader sets the pace.
+// Provides helpers for byte streams of any size: compression, decompression, file ranges and an idle timeout. All
+// respect backpressure.
 
 import type { FileHandle } from "node:fs/promises";
 import { Readable, type Transform } from "node:stream";
@@ -16,12 +17,12 @@ const FORMATS: readonly { readonly start: readonly number[]; readonly open: () =
 ];
 const START_BYTES = 4;
 
-/** `level`: 1 is the fastest, 9 the smallest. */
+/** Compresses with gzip. `level` 1 is the fastest, 9 the smallest. */
 export function gzipped(bytes: Bytes, level: number): Bytes {
   return through(bytes, createGzip({ ...PIECES, level }));
 }
 
-/** The bytes as they are, or decompressed if they start like gzip or zstd. */
+/** Decompresses the stream if it starts with the magic bytes of gzip or zstd. Otherwise passes it through unchanged. */
 export async function* decompressed(bytes: Bytes): AsyncGenerator<Uint8Array> {
   const iterator = bytes[Symbol.asyncIterator]();
   let head: Uint8Array = new Uint8Array();
@@ -49,7 +50,7 @@ async function* through(bytes: Bytes, transform: Transform): AsyncGenerator<Uint
   }
 }
 
-/** The bytes of a file from `start` to before `end`. Throws if it is shorter. */
+/** Reads a file from `start` up to, but not including, `end`. Throws if the file is shorter. */
 export async function* rangeOf(file: FileHandle, start: number, end: number): AsyncGenerator<Uint8Array> {
   for (let at = start; at < end;) {
     const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - at));
@@ -60,7 +61,10 @@ export async function* rangeOf(file: FileHandle, start: number, end: number): As
   }
 }
 
-/** Throws `timeout` if the next bytes take too long: a sender that lost power closes no connection. */
+/**
+ * Throws `timeout` if the next chunk takes too long. This is needed because a sender that loses power does not close
+ * its connection.
+ */
 export async function* unlessSilent(
   bytes: Bytes,
   clock: Pick<Clock, "after">,
@@ -77,7 +81,7 @@ export async function* unlessSilent(
   }
 }
 
-/** For small things only. */
+/** Reads the whole stream into a string. Use it for small streams only. */
 export async function textOf(bytes: Bytes): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();
 }

@@ -1,5 +1,6 @@
-// Writes an image for `docker load`, in the form that both image stores read: manifest.json for the classic one, an OCI layout for containerd's.
-// Neither opens the file of a layer that it has, so those can be left out.
+// Writes an image archive for `docker load` that both of Docker's image stores can read: manifest.json for the classic
+// store, and an OCI layout for containerd. Neither store opens the file of a layer that it already has, so those layers
+// can be omitted.
 
 import { createHash } from "node:crypto";
 import { pack, type Pack } from "tar-stream";
@@ -11,7 +12,7 @@ export function manifestDigest(image: ImageContent): string {
   return `sha256:${createHash("sha256").update(manifestOf(image)).digest("hex")}`;
 }
 
-/** `knownLayers`: how many of the lowest layers the engine has. */
+/** `knownLayers` is the number of base layers that the engine already has. They are omitted. */
 export async function* writeArchive(
   reference: string,
   image: ImageContent,
@@ -22,7 +23,7 @@ export async function* writeArchive(
   const fill = async (): Promise<void> => {
     for (const blob of blobsOf({ config: image.config, layers: image.layers.slice(knownLayers) }))
       await addFile(archive, pathOf(blob.digest), blob.sizeBytes, source.read(blob));
-    // last, so that an archive which is cut off is no image
+    // write the index files last, so that a truncated archive is not a valid image
     for (const [name, text] of Object.entries(listsOf(reference, image))) {
       const bytes = Buffer.from(text);
       await addFile(archive, name, bytes.length, [bytes]);
@@ -36,7 +37,7 @@ export async function* writeArchive(
 async function addFile(archive: Pack, name: string, size: number, bytes: Bytes | readonly Uint8Array[]): Promise<void> {
   let wake = (): void => undefined;
   const ended = Promise.withResolvers<void>();
-  // the archive's reader gets the error
+  // ignore errors here: the reader of the archive gets them
   const entry = archive.entry({ name, size, mtime: new Date(0) }).on("error", () => undefined);
   entry.on("drain", () => wake()).on("close", () => (wake(), ended.resolve()));
   for await (const piece of bytes) {

@@ -1,4 +1,4 @@
-// Claims on volumes, and the volumes behind those on NFS shares. Pure.
+// Builds the PersistentVolumeClaims of a stack, and the PersistentVolumes for its NFS shares. Pure.
 
 import type { VolumeSpec } from "../core/model/service-spec.ts";
 import { annotationsOf, type StackContext, volumeNamed } from "./context.ts";
@@ -6,7 +6,7 @@ import { type Fields, type Manifest, told } from "./manifest.ts";
 import { dnsLabel, MAX_SUBDOMAIN, shortName } from "./names.ts";
 import type { NfsShare, VolumePlan } from "./volumes.ts";
 
-/** Those that no StatefulSet makes itself. */
+/** Returns the standalone claims, which are not created from a StatefulSet's template. */
 export function claims(context: StackContext): readonly Manifest[] {
   return [...context.volumes]
     .sort(([a], [b]) => (a < b ? -1 : 1))
@@ -19,7 +19,7 @@ export function claims(context: StackContext): readonly Manifest[] {
     });
 }
 
-/** The claim of a StatefulSet's template, named as in the pod. */
+/** Builds an entry of a StatefulSet's volumeClaimTemplates. `name` is the name of the volume in the pod. */
 export function claimTemplate(context: StackContext, full: string, name: string): Manifest {
   const volume = volumeNamed(context.stack, full);
   return {
@@ -49,11 +49,14 @@ function claimSpec({ options }: StackContext, mode: string): Fields {
   };
 }
 
-/** A share that is there already: a volume of its own, which only this claim gets, and which outlives it. */
+/**
+ * Builds a PersistentVolume for an existing NFS share, and a claim that is bound to it. The volume is retained when the
+ * claim is deleted.
+ */
 function shareOf(context: StackContext, volume: VolumeSpec, name: string, share: NfsShare): readonly Manifest[] {
   const { server, path, readOnly, mountOptions } = share;
   const { volumeSize, namespace } = context.options;
-  // volumes belong to the whole cluster
+  // PersistentVolumes are cluster-scoped, so the name includes the namespace and the stack.
   const owner = namespace === undefined ? context.stack.name : `${namespace}-${context.stack.name}`;
   const volumeName = dnsLabel(`${owner}-${name}`, MAX_SUBDOMAIN);
   const accessModes = ["ReadWriteMany"];

@@ -1,4 +1,5 @@
-// Config files to ConfigMaps: one for each contents, named after it, so that a changed file is a new map and its pods are replaced. Pure.
+// Converts config files and mounted folders to ConfigMaps. Each name contains a hash of the contents, so a changed file
+// gives a new ConfigMap and its pods are replaced. Pure.
 
 import { decodeFolder, FOLDER_ITSELF } from "../core/model/folder-contents.ts";
 import type { ConfigMount, FolderMount } from "../core/model/mounts.ts";
@@ -8,23 +9,23 @@ import { dnsLabel } from "./names.ts";
 
 const MAX_NAME = 50;
 const HASH_CHARACTERS = 8;
-/** What one ConfigMap holds at most. */
+/** The size limit of a ConfigMap. */
 const MAX_MAP_BYTES = 1_048_576;
-/** kubectl apply keeps a copy of the manifest in an annotation, which may be this large. */
+/** The size limit of annotations. It matters because kubectl apply stores a copy of the manifest in one. */
 const MAX_ANNOTATION_BYTES = 262_144;
 
-/** The name of the map with a config's contents. */
+/** Returns the name of the ConfigMap that holds a config. */
 export function configMapName({ name, config }: Pick<ConfigMount, "name" | "config">): string {
   return `${dnsLabel(baseName(name), MAX_NAME)}-${config.slice(0, HASH_CHARACTERS)}`;
 }
 
-/** The key of the contents in their map. */
+/** Returns the key of a config inside its ConfigMap. */
 export function configKey({ name }: Pick<ConfigMount, "name">): string {
   const key = baseName(name).replaceAll(/[^-._A-Za-z0-9]/g, "-");
   return /^\.*$/.test(key) ? "config" : key;
 }
 
-/** A folder's files as they stand in their map: each under a key of its own, and where the pod has it. */
+/** One file of a folder in a ConfigMap: its key there, and its path below the mount point. */
 export type FolderFile = {
   readonly key: string;
   readonly path: string;
@@ -32,7 +33,10 @@ export type FolderFile = {
   readonly data: string;
 };
 
-/** The files of a folder that travels with the stack, and the name of their map. What a map cannot hold is noted. */
+/**
+ * Returns the files of a folder that is sent with the stack, and the name of their ConfigMap. Adds a note for entries
+ * that a ConfigMap cannot hold.
+ */
 export function folderFiles(
   { stack }: StackContext,
   { name, parts }: Pick<FolderMount, "name" | "parts">,
@@ -74,7 +78,7 @@ export function configMaps(context: StackContext): readonly Manifest[] {
     for (const mount of spec.template.container.mounts) {
       if (mount.kind === "folder") {
         for (const part of mount.parts) used.add(part);
-        // what cannot be carried over is noted where it is mounted
+        // Ignore notes here. They are added where the folder is mounted.
         const { map, files: inside } = folderFiles(context, mount, () => {});
         if (inside.length > 0) maps.set(map, mapOf(context, map, inside));
       }
@@ -119,18 +123,18 @@ function mapOf({ noteOn }: StackContext, name: string, files: readonly Pick<Fold
   };
 }
 
-/** Text as it is, all else in base64. */
+/** Stores plain text in `data`, and anything else as base64 in `binaryData`. */
 function contentsOf(key: string, bytes: Uint8Array, base64: string): Fields {
   try {
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
     if (isPlainText(text)) return { data: { [key]: text } };
   } catch {
-    // no UTF-8: bytes, then
+    // Not valid UTF-8, so store it as binary data.
   }
   return { binaryData: { [key]: base64 } };
 }
 
-/** Without control characters, which not every reader of YAML gives back as they were. */
+/** Checks that the text has no control characters, which some YAML parsers do not preserve. */
 function isPlainText(text: string): boolean {
   // oxlint-disable-next-line no-control-regex -- they are what is looked for
   return !/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/.test(text.replaceAll("\r\n", "\n"));

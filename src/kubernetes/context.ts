@@ -1,4 +1,5 @@
-// What every part of an export is given: the stack, the user's choices, the names that were handed out, and where notes go. Pure.
+// Builds the context that all parts of the Kubernetes export share: the stack, the options, the allocated names, and
+// the functions that add notes. Pure.
 
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../core/model/service-spec.ts";
 import { type ExportOptions, type Note, type Noting } from "./manifest.ts";
@@ -13,29 +14,29 @@ export type StackContext = {
   readonly labels: Labels;
   readonly services: readonly ServiceContext[];
   readonly volumes: ReadonlyMap<string, VolumePlan>;
-  /** Names of Services, those of aliases and published ports included. */
+  /** The allocated Service names, including those for aliases and published ports. */
   readonly serviceNames: Names;
-  /** Ports of the nodes that a Service of the stack has: each only once. */
+  /** The node ports that Services of the stack already use. Each can be used once. */
   readonly nodePorts: Set<number>;
   readonly noteOn: (what: string) => Noting;
 };
 
 export type ServiceContext = {
   readonly spec: ServiceSpec;
-  /** As in the Compose file. */
+  /** The name of the service in the Compose file. */
   readonly short: string;
-  /** As in Kubernetes. */
+  /** The name of the service in Kubernetes. */
   readonly name: string;
   readonly labels: Labels;
-  /** What its pods are found by. */
+  /** The labels that select the pods of the service. */
   readonly selector: Labels;
   readonly note: Noting;
   readonly options: ExportOptions;
-  /** What the pods of a service of the stack are found by, by its full name. */
+  /** Returns the pod selector of a service in the stack, given its full name. */
   readonly selectorOf: (service: string) => Labels | undefined;
 };
 
-/** `notes` is added to. */
+/** The note functions of the returned context append to `notes`. */
 export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[]): StackContext {
   const noteOn =
     (what: string): Noting =>
@@ -80,7 +81,7 @@ export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[
   };
 }
 
-/** Labels of engines may hold anything, annotations nearly so; a key that Kubernetes does not take is noted. */
+/** Converts Docker labels to annotations. Keys that are invalid in Kubernetes are dropped with a note. */
 export function annotationsOf(labels: Labels, key: string, note: Noting): Labels | undefined {
   const refused = Object.keys(labels).filter((name) => !isQualifiedName(name));
   if (refused.length > 0)

@@ -1,4 +1,5 @@
-// Variables of a container: as they are, or, for those that the user names, in a Secret of the service. Pure.
+// Converts the environment variables of a container. Variables that the user marks as secret are moved into a Secret of
+// the service. Pure.
 
 import type { ServiceContext } from "./context.ts";
 import type { Manifest, Value } from "./manifest.ts";

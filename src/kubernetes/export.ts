@@ -1,5 +1,5 @@
-// A stack to the manifests of Kubernetes that come closest to it, and notes on everything that they do not carry: no field of a
-// specification is dropped in silence. The same stack gives the same manifests in the same order. Pure.
+// Converts a stack to the closest Kubernetes manifests. Every setting that cannot be converted gets a note, so nothing
+// is dropped silently. The output is deterministic. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { Dependency, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
@@ -17,7 +17,7 @@ import { noteReach } from "./reach-notes.ts";
 import { type Exposure, exposureOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";
 
-/** What others need is before them. */
+/** The output order of the kinds. Each kind comes before those that depend on it. */
 const ORDER = [
   "PriorityClass",
   "PersistentVolume",
@@ -35,7 +35,7 @@ const ORDER = [
 ];
 const WITHOUT_NAMESPACE: ReadonlySet<string> = new Set(["PersistentVolume", "PriorityClass"]);
 
-/** Throws `invalid_input` for options that speak of what the stack does not have. */
+/** Throws `invalid_input` if an option refers to something that is not in the stack. */
 export function exportStack(stack: StackSpec, options: ExportOptions): Exported {
   const notes: Note[] = [];
   const context = contextOf(withoutBundles(stack), options, notes);
@@ -81,7 +81,7 @@ function manifestsOf(
   ];
 }
 
-/** "db (healthy)": what is not the rule is named. */
+/** Formats a dependency with its non-default options: "db (healthy)". */
 function describeDependency({ stack }: ServiceSpec, { service, condition, required, restart }: Dependency): string {
   const name = stack !== undefined && service.startsWith(`${stack}_`) ? service.slice(stack.length + 1) : service;
   const words = [
@@ -116,7 +116,7 @@ function byOrder(a: Manifest, b: Manifest): number {
   return ORDER.indexOf(a.kind) - ORDER.indexOf(b.kind) || (a.metadata.name < b.metadata.name ? -1 : 1);
 }
 
-/** In the order of services; the same thing is said once. */
+/** Removes duplicate notes and keeps their order. */
 function distinct(notes: readonly Note[]): readonly Note[] {
   return [...new Map(notes.map((note) => [`${note.at}\n${note.message}`, note])).values()];
 }

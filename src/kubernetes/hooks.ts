@@ -1,4 +1,5 @@
-// post_start and pre_stop to a container's lifecycle, which has room for one command each: several are joined by a shell. Pure.
+// Converts `post_start` and `pre_stop` to container lifecycle handlers. Kubernetes allows one command per handler, so
+// several hooks are joined into a shell script. Pure.
 
 import type { Hook } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
@@ -14,7 +15,7 @@ export function lifecycleOf({ spec, note }: ServiceContext): Value {
       note(key, "a hook has the privileges of the container", "make the service privileged, or use an initContainer");
     return hooks.length === 0 ? undefined : { exec: { command: commandOf(hooks, glue) } };
   };
-  // a failing start ends the attempt; before a stop each hook gets its turn
+  // A failed post_start hook skips the remaining ones. All pre_stop hooks run, even after a failure.
   return someOf({
     postStart: handler("post_start", postStart, " && "),
     preStop: handler("pre_stop", preStop, "; "),

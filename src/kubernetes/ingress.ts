@@ -1,4 +1,4 @@
-// Host names to an Ingress that sends their requests to services. Pure.
+// Builds the Ingress that routes host names to the services of a stack. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
@@ -6,7 +6,7 @@ import { type ExportOptions, type IngressRoute, type Manifest, told, type Value 
 import { dnsLabel, isSubdomain } from "./names.ts";
 import { type Exposure, onlyPort } from "./services.ts";
 
-/** The routes to one service: those that were asked for, then its own. */
+/** Returns the routes to a service: first those from the export options, then those from its spec. */
 export function routesTo({ spec, short, options }: ServiceContext): readonly IngressRoute[] {
   const asked = options.ingress.filter(({ service }) => service === short || service === spec.name);
   const own = (spec.ingress ?? []).map(({ host, path, port }) => ({ host, path, port, service: spec.name }));
@@ -18,7 +18,7 @@ function keyOf({ host, path = "/" }: IngressRoute): string {
   return `${host}${path}`;
 }
 
-/** What an Ingress has no word for, or another one with each controller. */
+/** Adds notes for route options that an Ingress lacks or that depend on the ingress controller. */
 export function noteRoutes({ spec, note, options }: ServiceContext): void {
   for (const route of spec.ingress ?? []) {
     const { host, path, port: _port, tls, ...rest } = route;
@@ -44,7 +44,7 @@ export function noteRoutes({ spec, note, options }: ServiceContext): void {
   }
 }
 
-/** Throws `invalid_input` for a host that is none or is there twice, and for a service that is not there. */
+/** Throws `invalid_input` for an invalid or duplicate host, or an unknown service. */
 export function checkRoutes({ ingress }: ExportOptions, services: readonly ServiceContext[]): void {
   const hosts = new Set<string>();
   const own = services.flatMap(carriedBy);
@@ -66,7 +66,7 @@ export function checkRoutes({ ingress }: ExportOptions, services: readonly Servi
   }
 }
 
-/** Throws `invalid_input` where a route leaves the port open and the service has not exactly one. */
+/** Throws `invalid_input` if a route has no port and the service does not have exactly one TCP port. */
 export function ingressOf(
   { stack, options, labels, services }: StackContext,
   exposures: ReadonlyMap<ServiceContext, Exposure>,
@@ -94,7 +94,7 @@ export function ingressOf(
   return [{ apiVersion: "networking.k8s.io/v1", kind: "Ingress", metadata, spec }];
 }
 
-/** What has no network gets no requests. */
+/** A service without a network gets no routes. */
 function carriedBy(context: ServiceContext): readonly IngressRoute[] {
   return context.spec.template.container.networkMode === "none" ? [] : routesTo(context);
 }

@@ -1,6 +1,7 @@
-// What an export is made of: manifests as plain data, notes on what they do not carry, and the choices of the user. Pure.
+// Defines the types of the Kubernetes export (manifests, notes on unconverted settings, options) and helpers for
+// building manifests. Pure.
 
-/** A value of a manifest; what is undefined is left out. */
+/** A value in a manifest. Undefined fields are omitted. */
 export type Value = string | number | boolean | undefined | readonly Value[] | { readonly [key: string]: Value };
 export type Fields = { readonly [key: string]: Value };
 
@@ -16,9 +17,9 @@ export type Manifest = {
   readonly [key: string]: Value;
 };
 
-/** Something that the stack asks for and the manifests do not give, or not in the same way. */
+/** Describes a setting of the stack that the manifests omit or implement differently. */
 export type Note = {
-  /** "web: sysctls", "volumes.data: driver". */
+  /** The affected setting: "web: sysctls", "volumes.data: driver". */
   readonly at: string;
   readonly message: string;
   readonly wayOut: string;
@@ -28,7 +29,10 @@ export type ExportedPort = { readonly port: number; readonly protocol: "tcp" | "
 
 export type Publish = "load-balancer" | "node-port" | "cluster-ip";
 
-/** A host name whose requests go to a service; without a path, all of them; without a port, to its only one. */
+/**
+ * Routes a host name to a service. Without `path`, it matches all requests. Without `port`, it uses the service's only
+ * port.
+ */
 export type IngressRoute = {
   readonly host: string;
   readonly path?: string;
@@ -38,41 +42,41 @@ export type IngressRoute = {
 
 export type ExportOptions = {
   readonly namespace?: string;
-  /** What becomes of published ports. */
+  /** The Service type for published ports. */
   readonly publish: Publish;
   readonly ingress: readonly IngressRoute[];
   readonly ingressClass?: string;
-  /** A Secret of type kubernetes.io/tls for all hosts. */
+  /** The name of a kubernetes.io/tls Secret for all hosts. */
   readonly ingressTls?: string;
-  /** Names of environment variables that go into Secrets. */
+  /** The names of environment variables to move into Secrets. */
   readonly secretEnv: readonly string[];
-  /** What each claim asks for, such as 1Gi. */
+  /** The storage request of each claim, such as 1Gi. */
   readonly volumeSize: string;
   readonly storageClass?: string;
   readonly networkPolicies: boolean;
-  /** Secrets with the credentials of private registries. */
+  /** The names of Secrets with credentials for private registries. */
   readonly imagePullSecrets: readonly string[];
-  /** Ports that services listen on besides published ones, by the service's full name. */
+  /** Ports that services listen on in addition to their published ports, by full service name. */
   readonly exposed: Readonly<Record<string, readonly ExportedPort[]>>;
 };
 
 export type Exported = { readonly manifests: readonly Manifest[]; readonly notes: readonly Note[] };
 
-/** Adds a note on a key of what is being exported. */
+/** Adds a note about a Compose key of the object that is being exported. */
 export type Noting = (key: string, message: string, wayOut: string) => void;
 
-/** The list, or undefined when it is empty: the field is then left out. */
+/** Returns undefined for an empty list, so that the field is omitted. */
 export function some<Item>(list: readonly Item[]): readonly Item[] | undefined {
   return list.length === 0 ? undefined : list;
 }
 
-/** The fields that are defined, or undefined when none is. */
+/** Returns the defined fields, or undefined if there are none. */
 export function someOf(fields: Fields): Fields | undefined {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
-/** The same value without anything undefined in it. */
+/** Removes undefined fields recursively. */
 export function compact<Given extends Value>(value: Given): Given {
   if (Array.isArray(value)) return value.map(compact) as unknown as Given;
   if (typeof value !== "object") return value;
@@ -82,7 +86,7 @@ export function compact<Given extends Value>(value: Given): Given {
   return Object.fromEntries(entries) as Given;
 }
 
-/** A value of a specification as a note tells it: "nofile 1024 2048", "tag app". */
+/** Formats a spec value for a note: "nofile 1024 2048", "tag app". */
 export function told(value: unknown): string {
   if (Array.isArray(value)) return value.map(told).join(", ");
   if (typeof value !== "object" || value === null) return String(value);
@@ -91,12 +95,15 @@ export function told(value: unknown): string {
     .join(", ");
 }
 
-/** Whole seconds, rounded up, since Kubernetes knows no shorter ones. */
+/** Rounds up to whole seconds, the smallest unit that Kubernetes accepts. */
 export function seconds(ms: number): number {
   return Math.ceil(ms / 1_000);
 }
 
-/** Kubernetes fills in $(NAME) in commands, arguments, values of variables and commands of probes; a doubled dollar is a plain one. */
+/**
+ * Escapes dollar signs by doubling them. Kubernetes expands $(NAME) in commands, arguments, variable values and probe
+ * commands.
+ */
 export function escapeDollars(text: string): string {
   return text.replaceAll(/\$(?=[$(])/g, "$$$$");
 }

@@ -1,4 +1,4 @@
-// A service's mounts to the volumes of its pod and where its container has them. Pure.
+// Converts the mounts of a service to the `volumes` of its pod and the `volumeMounts` of its container. Pure.
 
 import type {
   BindMount,
@@ -17,11 +17,11 @@ import { placeholdersIn } from "./placeholders.ts";
 import { byteQuantity } from "./quantities.ts";
 import { isSafePath } from "./volumes.ts";
 
-/** Permissions of an emptyDir, with and without the sticky bit. */
+/** The permissions of an emptyDir, with and without the sticky bit. */
 const OPEN_MODES: ReadonlySet<number> = new Set([0o777, 0o1777]);
 const SHM = "/dev/shm";
 const FILE_ENDING = /\.(cfg|conf|cnf|crt|csv|env|htpasswd|ini|json|key|log|pem|properties|sh|sql|toml|txt|xml|ya?ml)$/i;
-/** On every node, whoever made it. */
+/** Directories that exist on every Linux node. */
 const DIRECTORIES: ReadonlySet<string> = new Set(
   ["", "boot", "dev", "etc", "home", "lib", "lib/modules", "proc", "root", "run", "sys", "tmp", "usr", "var"].map(
     (name) => `/${name}`,
@@ -33,13 +33,13 @@ const FILES = /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|gr
 export type PodMounts = {
   readonly volumes: readonly Value[];
   readonly volumeMounts: readonly Value[];
-  /** Full names of the volumes that the StatefulSet makes claims for, with the name in the pod. */
+  /** The volumes that the StatefulSet creates claims for: the full name, and the name in the pod. */
   readonly templates: readonly { readonly volume: string; readonly name: string }[];
-  /** A claim, whoever makes it. */
+  /** True if the pod uses a claim, either standalone or from a template. */
   readonly hasClaims: boolean;
-  /** Data that one pod alone writes, so that the next one must not begin before it is gone. */
+  /** True if the pod is the only writer of its data, so it must stop before its replacement starts. */
   readonly isPinned: boolean;
-  /** Names of services, this one among them, whose pods must be on one node: a list for each volume that they share. */
+  /** For each shared volume, the services (including this one) whose pods must run on the same node. */
   readonly together: readonly (readonly string[])[];
 };
 
@@ -103,7 +103,7 @@ class Mounts {
     };
   }
 
-  /** The pod's volume for a key, made at its first mount. */
+  /** Returns the name of the pod volume for `key`, and creates the volume on first use. */
   #volume(key: string, wish: string, source: (name: string) => Value): string {
     const known = this.#byKey.get(key);
     if (known !== undefined) return known;
@@ -150,14 +150,15 @@ class Mounts {
         `${mount.target}: a new claim is empty: files of the image are not copied into it`,
         "copy them in an initContainer, or set volume: {nocopy: true} if the service does not need them",
       );
-    // the root of a new file system is not empty (lost+found), as a new volume of an engine is
+    // Use a subdirectory, because the root of a new file system contains lost+found, while a new Docker volume is
+    // empty.
     const root = plan.kind === "claim" && plan.isMade ? plan.name : undefined;
     const subpath = isInside ? mount.subpath : undefined;
     const inside = [root, subpath].filter((part) => part !== undefined).join("/");
     this.#mount(name, mount.target, mount.readOnly, inside === "" ? undefined : inside);
   }
 
-  /** Whether the service has one pod at a time. */
+  /** True if the service has at most one pod. */
   get #isOnly(): boolean {
     const { mode } = this.#context.spec;
     return mode.kind === "replicated" && mode.replicas <= 1;
@@ -257,7 +258,7 @@ class Mounts {
     this.#memory(target, sizeBytes);
   }
 
-  /** shm_size, unless something is mounted there already. */
+  /** Adds a mount for `shm_size`, unless /dev/shm already has one. */
   addShm(): void {
     const { runtime, mounts } = this.#context.spec.template.container;
     if (runtime.shmSizeBytes === undefined) return;
@@ -288,7 +289,9 @@ const PROPAGATIONS: Readonly<Record<string, string>> = {
   rshared: "Bidirectional",
 };
 
-/** A missing source is made as a directory, which a socket or a file must not meet. */
+/**
+ * Guesses the hostPath type. A missing source would be created as a directory, which is wrong for sockets and files.
+ */
 function hostPathType({ source, createSource }: BindMount): string | undefined {
   if (source.endsWith(".sock")) return "Socket";
   if (FILES.test(source) || FILE_ENDING.test(source)) return "File";

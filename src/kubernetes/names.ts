@@ -1,14 +1,17 @@
-// Names as Kubernetes allows them: services, claims and the like get DNS labels that begin with a letter, no two the same; label values
-// and annotation keys are checked. Pure.
+// Generates unique, valid Kubernetes names (DNS labels that start with a letter) for Services, claims and other
+// objects. Also validates label values and annotation keys. Pure.
 
-/** A Service's name, a container's, a volume's in a pod. */
+/** The format of the names of Services, containers and pod volumes. */
 const LABEL = /^[a-z]([-a-z0-9]*[a-z0-9])?$/;
 const SUBDOMAIN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/;
 const QUALIFIED = /^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/;
 
 const MAX_LABEL = 63;
 export const MAX_SUBDOMAIN = 253;
-/** Kubernetes adds a hash of 10 characters and a dash to a StatefulSet's name, and the sum is the value of a label. */
+/**
+ * Kubernetes appends a dash and a 10-character hash to the name of a StatefulSet. The result must fit into a label
+ * value (63 characters).
+ */
 export const MAX_WORKLOAD_NAME = 52;
 
 export function isDnsLabel(text: string): boolean {
@@ -19,7 +22,7 @@ export function isSubdomain(text: string): boolean {
   return text.length <= MAX_SUBDOMAIN && SUBDOMAIN.test(text);
 }
 
-/** Whether a text may be the key of a label or an annotation. */
+/** Checks whether a string is a valid label or annotation key. */
 export function isQualifiedName(text: string): boolean {
   const slash = text.indexOf("/");
   return QUALIFIED.test(text.slice(slash + 1)) && (slash === -1 || isSubdomain(text.slice(0, slash)));
@@ -29,7 +32,7 @@ export function isLabelValue(text: string): boolean {
   return text === "" || QUALIFIED.test(text);
 }
 
-/** The nearest legal DNS label of at most `max` characters. */
+/** Converts a string to the closest valid DNS label of at most `max` characters. */
 export function dnsLabel(text: string, max: number = MAX_LABEL): string {
   const plain = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
   const trimmed = plain.replaceAll(/^-+|-+$/g, "");
@@ -37,7 +40,7 @@ export function dnsLabel(text: string, max: number = MAX_LABEL): string {
   return started.slice(0, max).replace(/-+$/, "");
 }
 
-/** Hands out names that nobody else has. */
+/** Allocates unique names. */
 export class Names {
   readonly #taken = new Set<string>();
   readonly #max: number;
@@ -50,7 +53,7 @@ export class Names {
     return this.#taken.has(name);
   }
 
-  /** The legal form of a text, numbered if it is taken. */
+  /** Allocates the valid form of `text` as a name. Appends a number if it is already taken. */
   take(text: string): string {
     const base = dnsLabel(text, this.#max);
     let name = base;
@@ -62,7 +65,7 @@ export class Names {
     return name;
   }
 
-  /** Names for many texts at once: those that are legal keep theirs, whatever the order. */
+  /** Allocates names for several strings. Those that are already valid keep their names, regardless of the order. */
   takeAll(texts: readonly string[]): ReadonlyMap<string, string> {
     const sorted = [...new Set(texts)].sort();
     const isLegal = (text: string): boolean => dnsLabel(text, this.#max) === text;
@@ -71,7 +74,7 @@ export class Names {
   }
 }
 
-/** A service's or a volume's name as its Compose file has it. */
+/** Removes the stack prefix, which gives the name of a service or volume in the Compose file. */
 export function shortName(name: string, stack: string): string {
   return name.startsWith(`${stack}_`) && name.length > stack.length + 1 ? name.slice(stack.length + 1) : name;
 }

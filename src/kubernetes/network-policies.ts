@@ -1,5 +1,6 @@
-// Networks to NetworkPolicies: services that share a network reach each other, others do not; published ports stay open to all. Without
-// them every pod of a cluster reaches every other, which is noted where the file asks for less. Pure.
+// Converts Compose networks to NetworkPolicies: only services on a common network can connect, and published ports stay
+// open to all. If policies are turned off, every pod can reach every other, and a note says so when the file expects
+// isolation. Pure.
 
 import type { ServiceContext, StackContext } from "./context.ts";
 import { type Manifest, told, type Value } from "./manifest.ts";
@@ -45,7 +46,7 @@ function policy({ labels }: StackContext, name: string, spec: { readonly [key: s
   return { apiVersion: "networking.k8s.io/v1", kind: "NetworkPolicy", metadata: { name, labels }, spec };
 }
 
-/** Services by the networks that they join, both sorted. */
+/** Groups the services by network, sorted by network name. */
 function membersOf(services: readonly ServiceContext[]): ReadonlyMap<string, readonly ServiceContext[]> {
   const members = new Map<string, ServiceContext[]>();
   for (const service of services)
@@ -66,7 +67,10 @@ function podsOf({ stack }: StackContext, services: readonly ServiceContext[]): V
   };
 }
 
-/** What others than the service's neighbours may reach: published ports, and what an Ingress or a node's port leads to. */
+/**
+ * Returns the ports that must be reachable from outside the service's networks: published ports, host ports and Ingress
+ * targets.
+ */
 function openPorts({ spec, options, short }: ServiceContext, exposure: Exposure | undefined): readonly Value[] {
   if (exposure === undefined || spec.template.networks.length === 0) return [];
   const held = spec.template.ports.filter(({ mode }) => mode === "host");
@@ -83,7 +87,10 @@ function openPorts({ spec, options, short }: ServiceContext, exposure: Exposure 
   return [...keys.values()].filter(({ port }) => port > 0);
 }
 
-/** Who is on internal networks only reaches nothing but those who share them, and names. */
+/**
+ * Restricts the egress of services that are only on internal networks. They can reach only DNS and the members of those
+ * networks.
+ */
 function internalPolicies(
   context: StackContext,
   members: ReadonlyMap<string, readonly ServiceContext[]>,

@@ -1,4 +1,5 @@
-// Constraints and platforms to requirements on the labels of nodes. What Kubernetes has no label or operator for is noted. Pure.
+// Converts placement constraints and platforms to node selector requirements. A constraint without a matching
+// Kubernetes label or operator gets a note. Pure.
 
 import type { Constraint } from "../core/model/service-spec.ts";
 import type { Fields, Noting } from "./manifest.ts";
@@ -34,13 +35,13 @@ export function requirementOf(constraint: Constraint, note: Noting): Requirement
   return undefined;
 }
 
-/** Undefined for patterns and for what no label holds. */
+/** Returns undefined for wildcard patterns and other values that a label cannot have. */
 function operationOf({ attribute, operator, value }: Constraint): Omit<Requirement, "key"> | undefined {
   const oneOf = (name: "In" | "NotIn", texts: readonly string[]): Omit<Requirement, "key"> | undefined => {
     const values = texts.map((text) => (attribute === "node.platform.arch" ? (ARCHITECTURES[text] ?? text) : text));
     return values.every(isLabelValue) ? { operator: name, values } : undefined;
   };
-  // only whole numbers are compared, and only strictly
+  // Kubernetes compares only integers and has no <= or >=, so the bound is shifted by `step`.
   const compared = (name: "Gt" | "Lt", step: number): Omit<Requirement, "key"> | undefined =>
     /^\d{1,15}$/.test(value) && Number(value) + step >= 0
       ? { operator: name, values: [String(Number(value) + step)] }
@@ -69,7 +70,7 @@ function operationOf({ attribute, operator, value }: Constraint): Omit<Requireme
   }
 }
 
-/** The label of a node that holds an attribute; undefined when none does. */
+/** Returns the Kubernetes node label for a davit node attribute, or undefined if there is none. */
 export function labelOf(attribute: string): string | undefined {
   switch (attribute) {
     case "node.hostname":
@@ -85,14 +86,14 @@ export function labelOf(attribute: string): string | undefined {
   }
 }
 
-/** "linux/arm64/v8": the variant has no label. */
+/** Converts a platform such as "linux/arm64/v8". The variant is dropped, because no label holds it. */
 export function platformOf(platform: string): readonly Requirement[] {
   const [os = "", arch] = platform.split("/");
   const one = (key: string, value: string): Requirement => ({ key, operator: "In", values: [value] });
   return [one(OS, os), ...(arch === undefined ? [] : [one(ARCH, ARCHITECTURES[arch] ?? arch)])];
 }
 
-/** As a manifest has it. */
+/** Converts a requirement to an entry of `matchExpressions`. */
 export function expressionOf({ key, operator, values }: Requirement): Fields {
   return { key, operator, values };
 }

@@ -1,11 +1,15 @@
-// Placeholders of Swarm's templates, such as {{.Node.Hostname}}, which davit fills in for each task. In variables the kubelets do the same
-// for what they know of a pod; the rest is told. Text in other braces is the application's own. Pure.
+// Converts Swarm template placeholders in variables, such as {{.Node.Hostname}}, which davit expands for each task.
+// Those with a matching pod field use the downward API; the others are returned as unsupported. Other text in braces
+// belongs to the application and stays unchanged. Pure.
 
 import { escapeDollars, type Value } from "./manifest.ts";
 
 const PLACEHOLDER = /\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
 const REFERENCE = /\(\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
-/** What a pod's fields hold, and the variable that carries it into longer texts. */
+/**
+ * For each supported placeholder: the helper variable that embeds it in longer strings, and the pod field that holds
+ * its value.
+ */
 const FIELDS: ReadonlyMap<string, readonly [variable: string, fieldPath: string]> = new Map([
   ["Node.Hostname", ["DAVIT_NODE_HOSTNAME", "spec.nodeName"]],
   ["Task.ID", ["DAVIT_TASK_ID", "metadata.uid"]],
@@ -20,22 +24,22 @@ const UNKNOWN: ReadonlySet<string> = new Set([
 ]);
 
 export type Filled = {
-  /** `value` or `valueFrom` of a variable. */
+  /** The `value` or `valueFrom` field of the variable. */
   readonly source: { readonly [key: string]: Value };
-  /** Variables that must stand before it. */
+  /** Helper variables that must be defined before this one. */
   readonly before: readonly Value[];
-  /** Placeholders that nothing fills in. */
+  /** The placeholders that Kubernetes cannot expand. */
   readonly lost: readonly string[];
 };
 
-/** Placeholders in a text, known ones only, as they are written. */
+/** Returns the Swarm placeholders in a string, as they are written. Unrecognized names are skipped. */
 export function placeholdersIn(text: string): readonly string[] {
   return [...text.matchAll(PLACEHOLDER)].flatMap(([whole, name = ""]) =>
     FIELDS.has(name) || UNKNOWN.has(name) || name === "Service.Name" ? [whole] : [],
   );
 }
 
-/** A variable's value with its placeholders filled in, `serviceName` being the full one. */
+/** Converts the placeholders in the value of a variable. `serviceName` is the full name of the service. */
 export function fillVariable(text: string, serviceName: string): Filled {
   const names = [...text.matchAll(PLACEHOLDER)].map(([whole, name = ""]) => [whole, name] as const);
   const lost = names.flatMap(([whole, name]) => (UNKNOWN.has(name) ? [whole] : []));
@@ -44,7 +48,7 @@ export function fillVariable(text: string, serviceName: string): Filled {
   if (only !== undefined && used.length === 1 && names.length === 1 && names[0]?.[0] === text)
     return { source: { valueFrom: fieldRef(only[1]) }, before: [], lost };
   const named = text.replaceAll(PLACEHOLDER, (whole, name: string) => (name === "Service.Name" ? serviceName : whole));
-  // a dollar in front of a reference is doubled as one in front of what looks like it
+  // Put "(" before each placeholder first, so that escapeDollars also doubles a dollar sign that directly precedes it.
   const value = escapeDollars(
     named.replaceAll(PLACEHOLDER, (whole, name: string) => (FIELDS.has(name) ? `(${whole}` : whole)),
   ).replaceAll(REFERENCE, (whole, name: string) => (FIELDS.has(name) ? `$(${FIELDS.get(name)?.[0]})` : whole));

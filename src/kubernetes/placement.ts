@@ -1,4 +1,5 @@
-// Constraints, platforms, spreading a maximum per node and shared volumes, to node selectors, affinities and spread constraints. Pure.
+// Converts placement settings (constraints, platforms, spreading, the maximum per node, shared volumes) to node
+// selectors, affinities and topology spread constraints. Pure.
 
 import type { Affinity } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
@@ -7,7 +8,7 @@ import { expressionOf, HOSTNAME, labelOf, platformOf, type Requirement, requirem
 
 const NAME = "app.kubernetes.io/name";
 
-/** `together`: names of services whose pods must be on one node. */
+/** Each of the `colocationGroups` lists services whose pods must run on the same node. */
 export function placementOf(context: ServiceContext, together: readonly (readonly string[])[]): Fields {
   const { placement } = context.spec.template;
   if (placement.strategy === "binpack")
@@ -20,7 +21,7 @@ export function placementOf(context: ServiceContext, together: readonly (readonl
   const platforms = placement.platforms.map(platformOf);
   const [platform] = platforms;
   const all = platforms.length === 1 && platform !== undefined ? [...wanted, ...platform] : wanted;
-  // a selector holds one value for each label; what is more than that, or excludes, is an affinity
+  // A nodeSelector holds one value per label. All other requirements become node affinity.
   const isSelected = ({ key, operator, values = [] }: Requirement): boolean =>
     operator === "In" &&
     values.length === 1 &&
@@ -49,7 +50,10 @@ export function placementOf(context: ServiceContext, together: readonly (readonl
   };
 }
 
-/** The services whose tasks it wants to be beside; slot by slot is more than Kubernetes can. */
+/**
+ * Returns the affinities of the service, including `x-davit.with`. Kubernetes cannot pair replicas by number, so that
+ * becomes a required affinity.
+ */
 function besides({ spec, note }: ServiceContext): readonly Affinity[] {
   const { affinity = [], with: mate } = spec.template.placement;
   if (mate === undefined) return affinity;
@@ -61,7 +65,7 @@ function besides({ spec, note }: ServiceContext): readonly Affinity[] {
   return [...affinity, { service: mate, required: true }];
 }
 
-/** Terms that must hold, those given and those of services, and terms that should. */
+/** Builds a podAffinity or podAntiAffinity from `requiredTerms` and the affinities to other services. */
 function podsAt(
   { note, selectorOf }: ServiceContext,
   key: string,
@@ -88,7 +92,10 @@ function podsAt(
   });
 }
 
-/** The first of them goes anywhere, since each is among those that it wants to be with. */
+/**
+ * Builds affinity terms for shared volumes. Each pod matches its own term, so the first one can be scheduled on any
+ * node.
+ */
 function togetherOf({ selector }: ServiceContext, together: readonly (readonly string[])[]): readonly Value[] {
   const { [NAME]: _, ...others } = selector;
   return together.map((values) => ({

@@ -1,4 +1,4 @@
-// The template of a service's pods: its one container, and what Kubernetes has on the pod. Pure.
+// Builds the pod template of a service: its single container and the pod-level settings. Pure.
 
 import { isClusterImage } from "../core/model/image.ts";
 import type { PullPolicy } from "../core/model/service-spec.ts";
@@ -23,7 +23,7 @@ export type PodInput = {
   readonly mounts: PodMounts;
   readonly inside: readonly ExportedPort[];
   readonly restartPolicy: "Always" | "OnFailure" | "Never";
-  /** A StatefulSet names its pods, and they themselves, by number. */
+  /** The pods of a StatefulSet get numbered names, which are also their hostnames. */
   readonly isStateful: boolean;
 };
 
@@ -82,14 +82,14 @@ function containerOf(context: ServiceContext, { env, mounts, inside }: PodInput)
   };
 }
 
-/** No words at all mean the image's own to Kubernetes. */
+/** Kubernetes treats an empty list as unset and uses the value from the image. */
 function wordsOf({ note }: ServiceContext, key: string, words: readonly string[] | undefined): Value {
   if (words?.length === 0)
     note(key, `an empty ${key} is not possible: Kubernetes uses that of the image`, "write the full command");
   return some((words ?? []).map(escapeDollars));
 }
 
-/** A port of a node is taken for mode host only; on the node's own network every port is one already. */
+/** Sets hostPort only for ports with `mode: host`. With host networking, all ports are already ports of the node. */
 function portsOf({ spec, note }: ServiceContext, inside: readonly ExportedPort[]): readonly Value[] {
   const isHost = spec.template.container.networkMode === "host";
   return inside.map(({ port, protocol }) => {
@@ -110,7 +110,7 @@ function namespacesOf({ spec, note }: ServiceContext): Fields {
   const hostNetwork = networkMode === "host" ? true : undefined;
   const hostPID = runtime.pidMode === "host" ? true : undefined;
   if (networkMode === "none") note("network_mode", "every pod has a network", "deny its traffic with a NetworkPolicy");
-  // the pod's first process then collects what the container leaves behind, as an init would
+  // With a shared process namespace, the pod's first process reaps zombies, like an init process.
   const shareProcessNamespace = init === true && hostPID !== true ? true : undefined;
   return {
     hostNetwork,
@@ -161,7 +161,7 @@ function dnsOption(option: string): Value {
   return cut === -1 ? { name: option } : { name: option.slice(0, cut), value: option.slice(cut + 1) };
 }
 
-/** "name:address" to names by their address. */
+/** Groups "name:address" entries by address. */
 function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): readonly Value[] {
   const byAddress = new Map<string, string[]>();
   for (const host of hosts) {
@@ -180,7 +180,7 @@ function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): 
 
 function runtimeClassOf({ spec, note }: ServiceContext): string | undefined {
   const { runtimeName } = spec.template.container.runtime;
-  // what Kubernetes runs without being told
+  // runc is the default runtime, so it needs no RuntimeClass.
   if (runtimeName === undefined || runtimeName === "runc") return undefined;
   const isName = isSubdomain(runtimeName);
   note(

@@ -1,18 +1,18 @@
-// Manifests as YAML that older readers understand the same way: what they would take for a number, a date or a truth value is quoted, and
-// so is what is not printable. What was not carried over stands in a comment above. Pure.
+// Prints manifests as YAML, with the notes as comments at the top. It quotes strings that have unprintable characters
+// or that YAML 1.1 parsers would read as a number, date or boolean. Pure.
 
 import { Document, isScalar, type Pair, Scalar, visit } from "yaml";
 import type { Manifest, Note } from "./manifest.ts";
 
-/** The first line of everything that is written to a directory. */
+/** The first line of every file that the export writes to a directory. */
 export const MARK = "# Made by davit export --kubernetes.";
 
-/** Ends of lines to some readers, forbidden to others, invisible to people. */
+/** Invisible characters that some YAML parsers treat as line breaks and others reject. */
 const UNPRINTABLE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
-/** A block of lines needs a first one that stands at its margin. */
+/** A multi-line string is printed as a block only if it does not start with whitespace. */
 const MARGIN = /^[^\s]/;
 
-/** One document of YAML. */
+/** Prints one YAML document. */
 export function printManifest(manifest: Manifest): string {
   const document = new Document(manifest, { compat: "yaml-1.1", aliasDuplicateObjects: false });
   visit(document, {
@@ -21,11 +21,11 @@ export function printManifest(manifest: Manifest): string {
     },
     Pair: (_, pair) => explainMode(pair),
   });
-  // between double quotes, where all of them are, each may be written by its number
+  // Unprintable characters now occur only in double-quoted strings, where \u escapes are valid.
   return document.toString({ lineWidth: 0 }).replaceAll(UNPRINTABLE, numbered);
 }
 
-/** Kubernetes has permission bits as a plain number, which nobody reads. */
+/** Adds the octal form as a comment, because permission bits are printed as a decimal number. */
 function explainMode({ key, value }: Pair): void {
   if (isScalar(key) && key.value === "mode" && isScalar(value) && typeof value.value === "number")
     value.comment = ` ${value.value.toString(8).padStart(4, "0")}`;
@@ -39,20 +39,20 @@ function numbered(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
-/** All of them, the notes above as comments. */
+/** Prints all manifests, preceded by the notes as comments. */
 export function printManifests(manifests: readonly Manifest[], notes: readonly Note[]): string {
   const head = printNotes(notes).map((line) => `${line}\n`);
-  // blank lines at a document's end may be its last value's own
+  // Do not trim the documents: trailing blank lines can be part of the last value.
   return [...head, ...manifests.map((manifest) => `---\n${printManifest(manifest)}`)].join("");
 }
 
-/** Comment lines. */
+/** Formats the notes as YAML comment lines. */
 export function printNotes(notes: readonly Note[]): readonly string[] {
   if (notes.length === 0) return [MARK, "# Everything was converted."];
   return [MARK, "# Not converted, or converted differently:", ...notes.map((note) => `# - ${printNote(note)}`)];
 }
 
-/** One line, of printable characters only. */
+/** Formats a note as one line of printable characters. */
 export function printNote({ at, message, wayOut }: Note): string {
   return `${at}: ${message}; ${wayOut}`.replaceAll(/[\p{Cc}\p{Cs}\u2028\u2029\ufeff\ufffe\uffff]+/gu, " ");
 }

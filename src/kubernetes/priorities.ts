@@ -1,14 +1,14 @@
-// Priorities to PriorityClasses: one for each that a service of the stack has. Pure.
+// Builds one PriorityClass for each priority setting that the services of a stack use. Pure.
 
 import type { ServiceContext, StackContext } from "./context.ts";
 import type { Manifest } from "./manifest.ts";
 import { dnsLabel, MAX_SUBDOMAIN } from "./names.ts";
 
-/** Undefined for services that ask for none. */
+/** Returns undefined for a service with the default priority and no preemption. */
 export function priorityClassName({ spec, selector, options }: ServiceContext): string | undefined {
   const { priority = 0, preempt = false } = spec.template.placement;
   if (priority === 0 && !preempt) return undefined;
-  // classes belong to the whole cluster
+  // PriorityClasses are cluster-scoped, so the name includes the namespace and the stack.
   const owner = [options.namespace, selector["app.kubernetes.io/part-of"]].filter((part) => part !== undefined);
   return dnsLabel(`${owner.join("-")}-priority-${priority}${preempt ? "-preempting" : ""}`, MAX_SUBDOMAIN);
 }

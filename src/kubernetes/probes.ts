@@ -1,5 +1,5 @@
-// A health check to probes. Compose's one check says when a task may be counted on, when it is to be restarted, and when it has started:
-// that is a readiness, a liveness and a startup probe of the same command. Pure.
+// Converts a health check to Kubernetes probes. In Compose, one check decides whether a task has started, is ready, or
+// must be restarted. So it becomes a startup, a readiness and a liveness probe with the same handler. Pure.
 
 import type { Probe, ProbeKind, ProbeOf } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
@@ -22,7 +22,7 @@ export function probesOf({ spec, note }: ServiceContext): Fields {
   const failureThreshold = atLeastOne(retries);
   const steady = { ...handler, periodSeconds: atLeastOne(seconds(intervalMs)), timeoutSeconds, failureThreshold };
   const startSeconds = atLeastOne(seconds(startIntervalMs));
-  // failures of the start period are free, and as many as ever may follow it
+  // Failures during the start period do not count, and the normal number of retries follows it.
   const startMs = startPeriodMs + Math.max(1, retries) * intervalMs;
   const startup = {
     ...handler,
@@ -33,12 +33,12 @@ export function probesOf({ spec, note }: ServiceContext): Fields {
   return { startupProbe: startup, readinessProbe: steady, livenessProbe: steady };
 }
 
-/** "start_period" for startPeriodMs. */
+/** Converts a spec field name to its Compose key: startPeriodMs → start_period. */
 function composeKey(name: string): string {
   return name.replace(/Ms$/, "").replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-/** What a kind is called in Kubernetes, with its fields. */
+/** Builds the Kubernetes probe handler for each probe kind. */
 const HANDLERS = {
   image: () => undefined,
   none: () => undefined,
@@ -49,7 +49,7 @@ const HANDLERS = {
   grpc: ({ port, service }) => ({ grpc: service === "" ? { port } : { port, service } }),
 } satisfies { readonly [Kind in ProbeKind]: (probe: ProbeOf<Kind>) => Fields | undefined };
 
-/** Data of a newer davit may have kinds that are not in the table. */
+/** A spec from a newer davit version can have a probe kind that is not in the table. */
 function handlerOf(probe: Probe): Fields | undefined {
   return (HANDLERS[probe.kind] as ((probe: Probe) => Fields | undefined) | undefined)?.(probe);
 }

@@ -1,15 +1,16 @@
-// Amounts as Kubernetes writes them: CPUs in thousandths of a core, bytes in the largest unit that divides them. Pure.
+// Formats Kubernetes quantities: CPUs in cores or millicores, and bytes in the largest unit that divides them evenly.
+// Pure.
 
 const UNITS = ["", "Ki", "Mi", "Gi", "Ti"] as const;
 const STEP = 1_024;
 
-/** "500m", "2". Never less than a thousandth. */
+/** Returns a value such as "500m" or "2". The minimum is "1m". */
 export function cpuQuantity(cores: number): string {
   const thousandths = Math.max(1, Math.ceil(cores * 1_000 - 1e-6));
   return thousandths % 1_000 === 0 ? String(thousandths / 1_000) : `${thousandths}m`;
 }
 
-/** "256Mi", "1000". */
+/** Returns a value such as "256Mi" or "1000". */
 export function byteQuantity(bytes: number): string {
   let amount = Math.ceil(bytes);
   let unit = 0;

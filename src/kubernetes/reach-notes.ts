@@ -1,4 +1,5 @@
-// What of how a service is reached Kubernetes does in a way of its own, or not at all. Pure.
+// Adds notes for the endpoint settings of a service (load balancing, draining, scale to zero, links, network policy)
+// that Kubernetes lacks or handles differently. Pure.
 
 import type { ServiceContext } from "./context.ts";
 

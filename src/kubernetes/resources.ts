@@ -1,5 +1,5 @@
-// Limits and reservations to a container's resources, GPUs and what else a node counts included. A limit without a reservation is also
-// the request, as Kubernetes has it. Pure.
+// Converts limits and reservations to the `resources` of a container, including GPUs and other extended resources.
+// Kubernetes uses a limit as the request if there is no reservation. Pure.
 
 import type { DeviceRequest } from "../contract/container.ts";
 import type { ServiceContext } from "./context.ts";
@@ -49,7 +49,7 @@ export function resourcesOf(context: ServiceContext): Value {
   });
 }
 
-/** cpu_quota in cpu_period is a limit too; 0 when there is none. */
+/** Returns the CPU limit from `cpus`, or else from cpu_quota / cpu_period. 0 means no limit. */
 function cpuLimitOf({ spec, note }: ServiceContext): number {
   const { cpuPeriodUs, cpuQuotaUs } = spec.template.container.runtime;
   const { cpus } = spec.template.resources.limits;
@@ -91,7 +91,7 @@ function countedOf({ spec, note }: ServiceContext): Readonly<Record<string, stri
   return counted;
 }
 
-/** How many GPUs a request comes to; 0 for what is no NVIDIA GPU. */
+/** Returns the number of NVIDIA GPUs in a device request, or 0 for other devices. */
 function gpusOf({ driver, count, ids, capabilities, options }: DeviceRequest, note: ServiceContext["note"]): number {
   const isGpu = capabilities.some((all) => all.some((name) => name === "gpu" || name === "nvidia"));
   if (!isGpu || (driver !== undefined && driver !== "" && driver !== "nvidia")) {

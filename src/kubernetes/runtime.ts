@@ -1,4 +1,4 @@
-// Options of a container that a pod has no field for, each with what to do instead. Pure.
+// Adds notes for container options that have no equivalent in a pod. Each note suggests an alternative. Pure.
 
 import type { ContainerSpec, RuntimeOptions } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
@@ -10,7 +10,7 @@ const KUBELET = "set it in the kubelets' configuration";
 const NODES = "set it on the nodes";
 const QOS = "Kubernetes decides by requests and limits: reserve memory";
 
-/** Noted whenever they are there. */
+/** Options that always get a note when they are set. */
 const NEVER: { readonly [Name in keyof RuntimeOptions]?: Lost } = {
   ulimits: ["ulimits", "a pod sets no ulimits", "set them in the nodes' container runtime, or in the entrypoint"],
   cgroupParent: ["cgroup_parent", "the kubelets decide it", KUBELET],

@@ -1,19 +1,19 @@
-// A job's schedule to the fields of a CronJob. Pure.
+// Converts the schedule of a job to the fields of a CronJob. Pure.
 
 import type { Overlap } from "../core/model/job.ts";
 import type { ServiceContext } from "./context.ts";
 import { type Fields, seconds } from "./manifest.ts";
 
 const CONCURRENCY: Readonly<Record<Overlap, string>> = { forbid: "Forbid", allow: "Allow", replace: "Replace" };
-/** Kubernetes looks at schedules this often: a shorter deadline would miss runs. */
+/** Kubernetes checks schedules at this interval, so a shorter deadline could miss runs. */
 const LOOK_S = 10;
-/** Last days, nearest weekdays, n-th weekdays: rules that Kubernetes does not read. */
+/** Cron syntax that the export cannot pass to Kubernetes: last day (L), nearest weekday (W), nth weekday (#) and ?. */
 const UNREAD = /[#?]|(^|[\s,\d])L|\dW/i;
 const FIELDS = 5;
-/** Of a CronJob that waits for a person. */
+/** The placeholder schedule of a suspended CronJob, which the user has to replace. */
 const NEVER = "0 0 1 1 *";
 
-/** Undefined for a job without a schedule. */
+/** Returns undefined for a job without a schedule. */
 export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
   const { job } = spec;
   if (job !== undefined && job.after.length > 0)

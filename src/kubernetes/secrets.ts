@@ -1,17 +1,18 @@
-// Secrets of davit in a cluster of Kubernetes: manifests name them, and the user makes them there, so that no value stands in a file. Pure.
+// Maps davit secrets to Kubernetes Secrets. The manifests only refer to them and the user creates them, so no secret
+// value is written to a file. Pure.
 
 import type { ServiceContext } from "./context.ts";
 import { dnsLabel } from "./names.ts";
 
-/** The key of the value in its Secret. */
+/** The key under which a Secret stores the value. */
 export const SECRET_KEY = "value";
 
-/** The Secret of Kubernetes for a secret of davit. */
+/** Returns the name of the Kubernetes Secret for a davit secret. */
 export function secretName(secret: string): string {
   return dnsLabel(secret);
 }
 
-/** Says how to make the Secret. */
+/** Adds a note that explains how to create the Secret. */
 export function noteSecret({ note }: ServiceContext, secret: string): void {
   note(
     "secrets",

@@ -1,10 +1,11 @@
-// Users, capabilities and what confines a container, to the security contexts of a pod and its container. Pure.
+// Converts the user, capabilities, security options and sysctls of a service to the security contexts of its pod and
+// container. Pure.
 
 import type { ServiceContext } from "./context.ts";
 import { type Fields, some, someOf, type Value } from "./manifest.ts";
 
 const MAX_ID = 2_147_483_647;
-/** What every node lets a pod set; the kubelets must allow the others. */
+/** Sysctls that every node allows. Others must be enabled in the kubelet configuration. */
 const SAFE_SYSCTLS = new Set([
   "kernel.shm_rmid_forced",
   "net.ipv4.ip_local_port_range",
@@ -35,7 +36,7 @@ export function containerSecurity(context: ServiceContext): Value {
   });
 }
 
-/** `hasClaims`: files of a fresh volume belong to root, so the group of a user who is not root is given them. */
+/** A new volume belongs to root. So if `hasClaims` is set, fsGroup gives the group of a non-root user access to it. */
 export function podSecurity(context: ServiceContext, hasClaims: boolean): Value {
   const { groups = [] } = context.spec.template.container;
   const named = groups.filter((group) => idOf(group) === undefined);
@@ -49,7 +50,7 @@ export function podSecurity(context: ServiceContext, hasClaims: boolean): Value 
   const group = runAsGroup ?? runAsUser;
   const owns = hasClaims && group !== undefined && group > 0;
   return someOf({
-    // an engine confines system calls unless told otherwise; Kubernetes only when told
+    // Docker applies a seccomp profile by default, but Kubernetes does not.
     seccompProfile: isConfined(context) ? { type: "RuntimeDefault" } : undefined,
     ...(owns ? { fsGroup: group, fsGroupChangePolicy: "OnRootMismatch" } : {}),
     supplementalGroups: some(groups.flatMap((text) => idOf(text) ?? [])),
@@ -96,7 +97,10 @@ function idOf(text: string): number | undefined {
   return /^\d{1,10}$/.test(text) && Number(text) <= MAX_ID ? Number(text) : undefined;
 }
 
-/** `isMighty`: Kubernetes refuses to combine such rights with a ban on gaining more. */
+/**
+ * Converts `security_opt`. `hasAdminRights` means privileged or SYS_ADMIN, which Kubernetes does not allow together
+ * with no-new-privileges.
+ */
 function confinementOf({ spec, note }: ServiceContext, isMighty: boolean): Fields {
   const { securityOpt = [] } = spec.template.container.runtime;
   const fields: Record<string, Value> = {};

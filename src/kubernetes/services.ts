@@ -1,5 +1,6 @@
-// How services are found and published: a Service under the Compose name for what listens inside, and one more where published ports are
-// others than those. Without any known port it is headless, and the name leads to the pods, whatever they listen on. Pure.
+// Builds Kubernetes Services: one with the Compose name for the container ports, and a second one if the published
+// ports differ from them. If no port is known, the Service is headless, so its name resolves directly to the pods.
+// Pure.
 
 import { isAnyAddress } from "../core/model/published-port.ts";
 import type { PortSpec } from "../core/model/service-spec.ts";
@@ -7,19 +8,19 @@ import type { ServiceContext, StackContext } from "./context.ts";
 import type { ExportedPort, Fields, IngressRoute, Manifest, Value } from "./manifest.ts";
 import { isDnsLabel } from "./names.ts";
 
-/** What the engine's loader writes for "any free port": Kubernetes' own range of node ports. */
+/** The NodePort range of Kubernetes. The Compose loader uses the same range for "any free port". */
 const NODE_PORTS = { from: 30_000, to: 32_767 } as const;
 const LOOPBACK = /^(127\.|::1$|localhost$)/;
 
 type Published = ExportedPort & { readonly target: number; readonly nodePort?: number | undefined };
 
 export type Exposure = {
-  /** What it listens on, as far as known: by number, TCP before UDP. */
+  /** The known container ports, sorted by number, TCP before UDP. */
   readonly inside: readonly ExportedPort[];
   readonly published: readonly Published[];
 };
 
-/** `routes`: of an Ingress to this service; what goes through it is not published a second time. */
+/** `routes` holds the Ingress routes to this service. A port that they cover is not published again. */
 export function exposureOf(context: ServiceContext, routes: readonly IngressRoute[]): Exposure {
   const { spec, options, note } = context;
   const { ports, health } = spec.template;
@@ -49,7 +50,7 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
   return { inside, published: distinct(context, published) };
 }
 
-/** A node port is found by its target, so there is one for each; elsewhere the published port counts. */
+/** Removes duplicate ports. NodePort Services are keyed by target port, all others by published port. */
 function distinct({ options, note }: ServiceContext, published: readonly Published[]): readonly Published[] {
   const keyOf = (port: Published): string =>
     options.publish === "node-port" ? portKey({ ...port, port: port.target }) : portKey(port);
@@ -62,7 +63,7 @@ function distinct({ options, note }: ServiceContext, published: readonly Publish
   return [...byKey.values()];
 }
 
-/** The one TCP port that something listens on; undefined when there are several, or none. */
+/** Returns the only TCP port, or undefined if there are several or none. */
 export function onlyPort(inside: readonly ExportedPort[]): number | undefined {
   const tcp = inside.filter(({ protocol }) => protocol === "tcp");
   return tcp.length === 1 ? tcp[0]?.port : undefined;
@@ -107,7 +108,7 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
   };
 }
 
-/** All Services of one service: under its name, its aliases, and for what it publishes. */
+/** Returns all Kubernetes Services for a davit service: for its name, its aliases and its published ports. */
 export function servicesOf(
   stack: StackContext,
   context: ServiceContext,
@@ -147,7 +148,10 @@ export function servicesOf(
   return made;
 }
 
-/** Headless for a StatefulSet, whose pods it names, and where no port is known. */
+/**
+ * Builds the cluster-internal Service spec. It is headless if no port is known, or for a StatefulSet, whose pods get
+ * their DNS names from it.
+ */
 function insideSpec(
   { selector }: ServiceContext,
   inside: readonly ExportedPort[],

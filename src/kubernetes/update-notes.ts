@@ -1,4 +1,5 @@
-// What of a service's updates, rollbacks and restarts Kubernetes does in a way of its own. Pure.
+// Adds notes for the update, rollback and restart settings of a service that Kubernetes lacks or handles differently.
+// Pure.
 
 import { DEFAULT_OWN_LEASE_MS } from "../core/model/lease.ts";
 import type { ServiceSpec } from "../core/model/service-spec.ts";
@@ -6,12 +7,12 @@ import type { UpdatePolicy } from "../core/model/update-policy.ts";
 import type { ServiceContext } from "./context.ts";
 import { told } from "./manifest.ts";
 
-/** What a service has that says nothing: not worth a note. */
+/** davit's defaults, which need no note. */
 const USUAL_MONITOR_MS = 5_000;
 const USUAL_DELAY_MS = 1_000;
 const UNDO = "check it with kubectl rollout status, and return with kubectl rollout undo";
 
-/** `isPinned`: its only pod writes data that no second one may have at once. */
+/** `isPinned` means that the only pod writes data that a second pod must not use at the same time. */
 export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
   const { spec, note } = context;
   const isJob = spec.mode.kind.endsWith("-job");
@@ -70,7 +71,7 @@ function noteFailures({ note }: ServiceContext, key: string, policy: UpdatePolic
     );
 }
 
-/** All pods are changed one after the other there; nothing is tried first, and nothing is kept. */
+/** Kubernetes only does rolling updates: it has no canaries and does not keep old pods. */
 function noteStrategy({ spec, note }: ServiceContext): void {
   const { strategy, progressDeadlineMs } = spec.update;
   const key = "x-davit.update";
@@ -93,7 +94,7 @@ function noteStrategy({ spec, note }: ServiceContext): void {
   );
 }
 
-/** kubectl rollout undo goes by the strategy of the update. */
+/** kubectl rollout undo uses the update strategy, so separate rollback settings are lost. */
 function noteRollback(context: ServiceContext): void {
   const { update, rollback } = context.spec;
   const key = "deploy.rollback_config";

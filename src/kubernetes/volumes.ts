@@ -1,12 +1,15 @@
-// What becomes of each named volume: a claim, a claim that belongs to one StatefulSet, a claim on an NFS share, a directory of the node,
-// or memory. Pods that share a pinned volume are kept together, as davit keeps their tasks. Pure.
+// Decides how each named volume is exported: as a claim, a StatefulSet's claim template, an NFS share, a directory on
+// the node, or memory. Pods that share a pinned volume are placed on one node, as davit does with their tasks. Pure.
 
 import { isPinnedVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
 import { type Noting, told } from "./manifest.ts";
 import { Names, shortName } from "./names.ts";
 
 export type VolumePlan =
-  /** `isTemplate`: a StatefulSet makes it for its only pod, or one for each. `isShared`: mounted on many nodes. `mates`: services kept on one node for it. */
+  /**
+   * `isTemplate`: a StatefulSet creates one claim per pod. `isShared`: it is mounted on several nodes. `isCreated`: the
+   * export creates it. `colocatedServices`: the services that must run on one node to share it.
+   */
   | {
       readonly kind: "claim";
       readonly name: string;
@@ -27,7 +30,7 @@ export type NfsShare = {
   readonly mountOptions: readonly string[];
 };
 
-/** Plans by the volumes' full names, for those that are mounted. */
+/** Returns a plan for each mounted volume, by full volume name. */
 export function planVolumes(stack: StackSpec, noteOn: (what: string) => Noting): ReadonlyMap<string, VolumePlan> {
   const used = new Map<string, ServiceSpec[]>();
   for (const service of stack.services)
@@ -107,7 +110,10 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
   return claimOf(volume, name, users, note);
 }
 
-/** One claim for one pod is a StatefulSet's own; several pods are kept on one node, or must have what can be mounted on many. */
+/**
+ * A pinned volume with one pod becomes a StatefulSet's claim template. Several pods must either run on one node or use
+ * a ReadWriteMany claim.
+ */
 function claimOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: Noting): VolumePlan {
   if (volume.perReplica === true) {
     if (users.length > 1)
@@ -132,7 +138,9 @@ function claimOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[]
   return { kind: "claim", name, isTemplate, isShared, isMade: true, isPinned, mates };
 }
 
-/** The services whose pods must be on one node for a volume that is there; what runs on every node cannot be. */
+/**
+ * Returns the services that must run on one node to share a pinned volume. This is impossible if one of them is global.
+ */
 function matesOf(volume: VolumeSpec, users: readonly ServiceSpec[]): readonly string[] {
   const pods = podsOfAll(users);
   return isPinnedVolume(volume) && pods > 1 && pods < Infinity ? users.map(({ name }) => name) : [];
@@ -154,7 +162,7 @@ function podsOf(mode: ServiceSpec["mode"]): number {
   }
 }
 
-/** What options of the local driver make of a volume; undefined for a plain directory of the engine. */
+/** Derives a plan from the options of the local driver. Returns undefined for an ordinary Docker volume. */
 function localPlan({ driverOpts }: VolumeSpec, name: string, note: Noting): VolumePlan | undefined {
   const { type = "", device = "", o = "", ...others } = driverOpts;
   const options = o.split(",").filter((option) => option !== "");
@@ -203,12 +211,12 @@ function nfsPlan(
   return { kind: "nfs", name, share };
 }
 
-/** Absolute, and without a way up, which Kubernetes refuses. */
+/** Checks that a path is absolute and has no "..", as Kubernetes requires. */
 export function isSafePath(path: string): boolean {
   return path.startsWith("/") && !path.split("/").includes("..");
 }
 
-/** "64m" of a mount option, as a quantity. */
+/** Converts a size from a mount option, such as "64m", to a Kubernetes quantity. */
 export function memorySize(text: string): string | undefined {
   const match = /^(\d+)([kmgt]?)(?:i?b)?$/i.exec(text);
   const unit = (match?.[2] ?? "").toUpperCase();

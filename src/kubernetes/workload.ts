@@ -1,5 +1,5 @@
-// A service to what runs its pods: a Deployment, a StatefulSet where they hold pinned data, a DaemonSet, a Job. The update policy becomes
-// its strategy; what Kubernetes does otherwise is noted. Pure.
+// Converts a service to a Kubernetes workload: a Deployment, a StatefulSet (for pinned volumes), a DaemonSet, a Job or
+// a CronJob. The update policy becomes the update strategy, and differences in behaviour get a note. Pure.
 
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
@@ -53,7 +53,7 @@ function deployment(context: ServiceContext, replicas: number, template: Fields)
     selector: { matchLabels: context.selector },
     strategy: strategyOf(context.spec, replicas),
     minReadySeconds,
-    // it must be later than a pod can be ready
+    // Kubernetes requires this to be greater than minReadySeconds.
     progressDeadlineSeconds: deadlineOf(context.spec, minReadySeconds ?? 0),
     template,
   });
@@ -65,13 +65,16 @@ function deadlineOf({ update }: ServiceSpec, minReadySeconds: number): number | 
   return asked === DEFAULT_DEADLINE_S ? undefined : asked;
 }
 
-/** How many pods change at once: a percentage is one there too. */
+/** Returns how many pods are updated at once, as a number or a percentage. */
 function shareOf({ parallelism, parallelismPercent }: ServiceSpec["update"]): string | number {
   if (parallelismPercent !== undefined) return `${parallelismPercent}%`;
   return parallelism === 0 ? "100%" : parallelism;
 }
 
-/** Recreate waits until the old pods are gone, which a rolling update that takes them away first does not. */
+/**
+ * Uses Recreate if all pods stop first. Unlike a rolling update with maxUnavailable, it waits until the old pods have
+ * terminated.
+ */
 function strategyOf({ update, template }: ServiceSpec, replicas: number): Fields {
   const share = shareOf(update);
   const all = typeof share === "string" ? share === "100%" : share >= Math.max(1, replicas);
@@ -85,7 +88,10 @@ export function takesHostPorts({ ports, container }: ServiceSpec["template"]): b
   return container.networkMode === "host" || ports.some(({ mode }) => mode === "host");
 }
 
-/** The wait between batches; without a health check, how long a task must run to count. */
+/**
+ * minReadySeconds stands in for the delay between batches. Without a health check, it is also the minimum time that a
+ * task must run to be ready.
+ */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";
   const wait = Math.max(seconds(update.delayMs), hasCheck ? 0 : seconds(template.settleMs));
@@ -110,7 +116,7 @@ function statefulSet(
     serviceName: context.name,
     replicas,
     selector: { matchLabels: context.selector },
-    // davit starts all replicas at once
+    // davit starts all replicas at once.
     podManagementPolicy: replicas > 1 ? "Parallel" : undefined,
     minReadySeconds: minReadyOf(context.spec),
     template,

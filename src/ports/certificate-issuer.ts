@@ -1,9 +1,10 @@
-// Whoever vouches for host names: an ACME server, or the cluster's own authority. Certificates and keys are PEM.
+// Defines the interfaces for issuing certificates, by an ACME server or by the cluster's own CA. Certificates and keys
+// are PEM.
 
 import type { AcmeAccount } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 
-/** What shows that a name is ours: a text that the name answers over HTTP, or a record of its DNS. */
+/** Proves control of a host name: an HTTP-01 response or a DNS-01 record. */
 export type Proof =
   | { readonly kind: "http"; readonly token: string; readonly answer: string }
   | { readonly kind: "dns"; readonly name: string; readonly value: string };
@@ -12,22 +13,28 @@ export type IssueRequest = {
   readonly host: string;
   /** Private key of the new certificate. */
   readonly keyPem: string;
-  /** The certificate that it comes in place of, if that is the same server's: limits do not count the new one then. */
+  /**
+   * The certificate to replace, if the same server issued it. The new one then does not count against the server's rate
+   * limits.
+   */
   readonly replaces?: string;
   readonly account: {
     readonly keyPem: string;
     readonly url?: AcmeAccount["url"];
-    /** Keeps a new account before it is used: what follows may fail, and servers count how many accounts one asks for. */
+    /**
+     * Stores a new account before it is used, because later steps may fail and servers limit the number of new
+     * accounts.
+     */
     readonly registered: (url: string) => Promise<void>;
   };
-  /** Puts a proof where it is looked for; resolves when it is there. */
+  /** Publishes a proof, and resolves once the server can find it. */
   readonly prove: (proof: Proof) => Promise<void>;
 };
 
-/** When a server advises to renew a certificate, and for how long the advice is good, in milliseconds. */
+/** The renewal window that a server suggests, and how long this advice is valid (`goodForMs`). */
 export type RenewalAdvice = { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number };
 
-/** The server refused. `retryAfterMs`: how long it is not to be asked again, if it said so. */
+/** The server refused the request. `retryAfterMs` is the delay before the next attempt, if the server named one. */
 export class IssueRefused extends DavitError {
   readonly retryAfterMs: number | undefined;
 
@@ -38,17 +45,17 @@ export class IssueRefused extends DavitError {
 }
 
 export interface CertificateIssuer {
-  /** URL of its directory: accounts are kept by it. */
+  /** The URL of the ACME directory. Accounts are stored under it. */
   readonly directoryUrl: string;
-  /** What it is asked to look at. */
+  /** Returns the kind of challenge that is used for the host. */
   readonly proofKind: (host: string) => Proof["kind"];
-  /** Resolves with the PEM of the certificate and its chain; rejects with what it said, and about what. */
+  /** Resolves with the PEM of the certificate and its chain. Rejects with the server's message and the host name. */
   issue(request: IssueRequest): Promise<string>;
-  /** What the server advises for a certificate of its own (PEM); undefined when it says nothing. */
+  /** Returns the server's renewal advice for a certificate that it issued, or undefined if it has none. */
   renewal(certificatePem: string): Promise<RenewalAdvice | undefined>;
 }
 
-/** Making keys, requests and certificates of our own. */
+/** Creates keys, and the certificates of the cluster's own CA. */
 export interface CertificateMaker {
   newKey(): string;
   newAuthority(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string;
@@ -59,9 +66,9 @@ export interface CertificateMaker {
     readonly nowMs: number;
     readonly lifetimeMs: number;
   }): string;
-  /** Of the first certificate in a PEM. */
+  /** Returns the issuer and validity period of the first certificate in a PEM. */
   describe(pem: string): { readonly issuer: string; readonly notBeforeMs: number; readonly notAfterMs: number };
 }
 
-/** Puts a record into the DNS and takes it away: a program of the user. Rejects with what it said. */
+/** Runs the user's program to create or remove a DNS record. Rejects with the program's output. */
 export type DnsHook = (action: "present" | "cleanup", name: string, value: string) => Promise<void>;

@@ -1,4 +1,5 @@
-// Time as an input. Leases use bootMs, which goes on during suspend; wall time is for people and for delays between steps.
+// Defines the clock interface, so that time can be injected. Leases use bootMs, which keeps counting during suspend.
+// Wall time is for display and for delays between steps.
 
 /** A cancelled timer never fires. */
 export interface Timer {
@@ -6,13 +7,13 @@ export interface Timer {
 }
 
 export interface Clock {
-  /** Milliseconds since 1970; may jump. */
+  /** Milliseconds since 1970. May jump when the clock is set. */
   nowMs(): number;
-  /** Milliseconds since the machine's boot, suspend included; never goes back (CLOCK_BOOTTIME). */
+  /** Milliseconds since the machine booted, including suspend (CLOCK_BOOTTIME). Never decreases. */
   bootMs(): number;
-  /** Of the boot that bootMs counts from: two boots, and two machines, have different ones. */
+  /** Identifies the boot that bootMs counts from. It differs between boots and between machines. */
   bootId(): string;
-  /** Calls back once, after at least `delayMs`. */
+  /** Calls `run` once, after at least `delayMs`. */
   after(delayMs: number, run: () => void): Timer;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;

@@ -1,10 +1,10 @@
-// The container engine of one node, as the agent sees it. Small and in davit's words: the Docker adapter turns them into the
-// engine's, and a simulator can stand in. Everything rejects with EngineError; nothing here retries.
+// Defines the agent's interface to a node's container engine. The Docker adapter translates it to the engine's API, and
+// the simulator has its own implementation. All methods reject with EngineError and never retry.
 
 import type { ResourceSpec } from "../core/model/service-spec.ts";
 import type { TaskWork, VolumeWork } from "../core/model/work.ts";
 
-/** Why an engine call failed, as far as a decision depends on it. */
+/** The kinds of engine errors that the agent needs to distinguish. */
 export type EngineFault =
   | "unreachable"
   | "timeout"
@@ -18,7 +18,7 @@ export type EngineFault =
   | "invalid"
   | "failed";
 
-/** A failed engine call: what was asked and what the engine said. */
+/** A failed engine call. The message contains the request and the engine's response. */
 export class EngineError extends Error {
   override readonly name = "EngineError";
   readonly fault: EngineFault;
@@ -37,21 +37,24 @@ export type EngineContainer = {
   readonly labels: Readonly<Record<string, string>>;
   readonly state: ContainerState;
   readonly imageId: string;
-  /** Set by inspect only, as all below. */
+  /** This field and all below it are set only by `inspectContainer`. */
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
-  /** What the engine said when it could not start or lost it. */
+  /** The engine's error message if the container failed to start or was lost. */
   readonly error?: string;
   readonly startedAtMs?: number;
   readonly finishedAtMs?: number;
-  /** Verdict of the image's own HEALTHCHECK, if it has one. */
+  /** The result of the image's own HEALTHCHECK, if it has one. */
   readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly answer: string };
   readonly tty?: boolean;
-  /** Its main process, as the host numbers it; absent while it does not run. */
+  /** The host PID of the main process. Absent while the container is not running. */
   readonly pid?: number;
-  /** TCP ports that its image declares, or that it was made with. */
+  /** TCP ports that are exposed by the image or by the container's configuration. */
   readonly declaredPorts?: readonly number[];
-  /** Path on the host of its own network; absent while it does not run, and when it has the host's. */
+  /**
+   * The host path of the container's network namespace. Absent while it is not running, or if it uses the host's
+   * network.
+   */
   readonly networkPath?: string;
 };
 
@@ -59,11 +62,11 @@ export type ContainerRequest = {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly task: TaskWork;
-  /** Engine network to join with the task's own address, unless the task is to have the host's network or none. */
+  /** The engine network to join with the task's address. Not used if the task has the host's network or no network. */
   readonly network: string;
 };
 
-/** Path on the host of the file that each config mount shows, by the mount's target. */
+/** Maps the target of each config mount to the path of its file on the host. */
 export type ConfigPaths = Readonly<Record<string, string>>;
 
 export type EngineInfo = {
@@ -74,7 +77,7 @@ export type EngineInfo = {
   readonly kernel: string;
   readonly cpus: number;
   readonly memoryBytes: number;
-  /** Where the engine keeps its data: the disk that fills. */
+  /** The engine's data directory. Disk usage is measured on its file system. */
   readonly rootDir: string;
 };
 
@@ -84,25 +87,25 @@ export type EngineImage = {
   readonly tags: readonly string[];
   readonly createdAtMs: number;
   readonly sizeBytes: number;
-  /** Digests of its uncompressed layers, the lowest first. Only inspect knows them. */
+  /** Digests of the uncompressed layers, base layer first. Set only by `inspectImage`. */
   readonly layers?: readonly string[];
   /** The image has a HEALTHCHECK of its own. */
   readonly hasHealthCheck: boolean;
 };
 
-/** One container on a network: what the engine gave it. */
+/** A container on a network, with the addresses that the engine assigned to it. */
 export type NetworkMember = { readonly containerId: string; readonly address: string; readonly mac: string };
 
 export type EngineNetwork = {
   readonly id: string;
   readonly subnet: string;
-  /** Those that run. */
+  /** The running containers on the network. */
   readonly members: readonly NetworkMember[];
-  /** Options of its driver, as it was made. */
+  /** The driver options that the network was created with. */
   readonly options: Readonly<Record<string, string>>;
 };
 
-/** The number of a signal, and the engine's time. */
+/** A signal number, and when it was sent by the engine's clock. */
 export type SentSignal = { readonly number: number; readonly atMs: number };
 
 export type EngineEvent =
@@ -110,7 +113,7 @@ export type EngineEvent =
       readonly kind: "container";
       readonly action: string;
       readonly containerId: string;
-      /** Of the action "kill": what the engine was told to send, and when. */
+      /** For the action "kill": the signal that the engine was asked to send. */
       readonly signal?: SentSignal;
     }
   | { readonly kind: "image"; readonly action: string; readonly reference: string };
@@ -138,44 +141,53 @@ export type ExecRequest = {
   readonly rows?: number;
 };
 
-/** A command running in a container. Output callbacks are set in the call that made it. */
+/** A command running in a container. The output callback is passed to `exec`. */
 export interface ExecSession {
   write(bytes: Uint8Array): void;
-  /** Ends the command's standard input. */
+  /** Closes the command's standard input. */
   end(): void;
   resize(cols: number, rows: number): Promise<void>;
-  /** Resolves with the exit code once all output was given. */
+  /** Resolves with the exit code after all output has been delivered. */
   readonly exited: Promise<number>;
-  /** Drops the connection. A command with a terminal gets a SIGHUP; any other goes on. */
+  /** Closes the connection. A command with a terminal gets SIGHUP; any other command keeps running. */
   close(): void;
 }
 
-/** Images as the tar archives of `docker load` and `docker save`. */
+/** Imports and exports images as the tar archives of `docker load` and `docker save`. */
 export interface ImageArchives {
   loadImage(archive: AsyncIterable<Uint8Array>): Promise<void>;
   saveImage(reference: string, signal: AbortSignal): AsyncIterable<Uint8Array>;
 }
 
 export interface ContainerEngine {
-  /** Resolves when the engine answers; negotiates the API version. */
+  /** Resolves when the engine responds. Also negotiates the API version. */
   ping(): Promise<void>;
   info(): Promise<EngineInfo>;
-  /** All containers, running or not, that carry this label (`key=value`); without what only inspect knows. */
+  /**
+   * Lists all containers with this label (`key=value`), running or not. Fields that only `inspectContainer` sets are
+   * absent.
+   */
   listContainers(label: string): Promise<readonly EngineContainer[]>;
-  /** Undefined when there is no such container. */
+  /** Returns undefined if the container does not exist. */
   inspectContainer(id: string): Promise<EngineContainer | undefined>;
-  /** Id of the new container. Rejects with `invalid` when the task needs what this engine cannot do. */
+  /** Returns the id of the new container. Rejects with `invalid` if the task needs a feature that this engine lacks. */
   createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string>;
   startContainer(id: string): Promise<void>;
-  /** Other limits and another memory reservation for a running container. Rejects when the engine would need a new one. */
+  /**
+   * Changes the limits and the memory reservation of a running container. Rejects if the change would require a new
+   * container.
+   */
   updateContainer(id: string, resources: ResourceSpec, memorySwapBytes: number | undefined): Promise<void>;
-  /** Signals, waits up to `graceMs` (absent: what the container was made with), kills. No error if it does not run. */
+  /**
+   * Sends the stop signal, waits up to `graceMs` (default: the container's stop timeout), then kills it. Succeeds if it
+   * is not running.
+   */
   stopContainer(id: string, graceMs?: number): Promise<void>;
   killContainer(id: string): Promise<void>;
-  /** By force, with its anonymous volumes. No error if it is gone. */
+  /** Force-removes the container and its anonymous volumes. Succeeds if it does not exist. */
   removeContainer(id: string): Promise<void>;
   inspectNetwork(name: string): Promise<EngineNetwork | undefined>;
-  /** A bridge, whose own address is the subnet's first; `options` are its driver's. */
+  /** Creates a bridge network. The bridge gets the subnet's first address. `options` are driver options. */
   createNetwork(
     name: string,
     subnet: string,
@@ -184,14 +196,17 @@ export interface ContainerEngine {
   ): Promise<void>;
   removeNetwork(name: string): Promise<void>;
   volumeExists(name: string): Promise<boolean>;
-  /** Gives the path of its data on the host. */
+  /** Returns the host path of the volume's data. */
   createVolume(volume: VolumeWork): Promise<string>;
-  /** Undefined when it is not on this host. */
+  /** Returns undefined if the image is not on this host. */
   inspectImage(reference: string): Promise<EngineImage | undefined>;
   pullImage(reference: string, login: RegistryLogin | undefined, onProgress: (text: string) => void): Promise<void>;
   listImages(): Promise<readonly EngineImage[]>;
   removeImage(reference: string): Promise<void>;
-  /** Events of containers with the label. Never resolves: it rejects once the connection ends or `signal` aborts, at once where it had aborted before. `onOpen`: from now on nothing is missed. */
+  /**
+   * Streams the events of containers with the label. Never resolves. Rejects when the connection ends or `signal`
+   * aborts, immediately if it is already aborted. No event is missed after `onOpen` has been called.
+   */
   events(label: string, signal: AbortSignal, onOpen: () => void, onEvent: (event: EngineEvent) => void): Promise<never>;
   logs(id: string, options: LogOptions, signal: AbortSignal): AsyncIterable<LogChunk>;
   exec(

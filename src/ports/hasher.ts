@@ -1,8 +1,9 @@
-// Content hashes. Synchronous, so that what the simulator runs never awaits a thread pool.
+// Defines the interface for content hashes. It is synchronous, so that code in the simulator never waits for a thread
+// pool.
 
 export interface Hasher {
-  /** Lower-case hex of SHA-256 over UTF-8. */
+  /** Returns the SHA-256 of the text's UTF-8 bytes in lower-case hex. */
   hash(text: string): string;
-  /** Lower-case hex of SHA-256 over the bytes. */
+  /** Returns the SHA-256 of the bytes in lower-case hex. */
   hashBytes(bytes: Uint8Array): string;
 }

@@ -1,4 +1,5 @@
-// One host over SSH. argv is an array; quoting for the remote shell is done in one place, in ssh/.
+// Defines the interface for running commands on one host over SSH. Commands are argv arrays; only src/ssh quotes them
+// for the remote shell.
 
 import type { Duplex } from "node:stream";
 
@@ -6,27 +7,32 @@ export type ExecResult = { readonly exitCode: number; readonly stdout: string; r
 
 export type ExecOptions = {
   readonly stdin?: string | Uint8Array;
-  /** Runs through sudo when the user is not root. */
+  /** Runs the command with sudo unless the user is root. */
   readonly root?: boolean;
-  /** Ends the command and rejects with `timeout`. Default: EXEC_TIMEOUT_MS of the adapter. */
+  /**
+   * After this time the command is ended and the call rejects with `timeout`. Default: the adapter's EXEC_TIMEOUT_MS.
+   */
   readonly timeoutMs?: number;
-  /** Called with each piece of output as it comes. */
+  /** Called with each chunk of output as it arrives. */
   readonly onOutput?: (text: string) => void;
-  /** Called with how many bytes of `stdin` are on their way, where that is known. */
+  /** Called with the number of `stdin` bytes sent so far, if the adapter can report it. */
   readonly onSent?: (bytes: number) => void;
 };
 
-/** What a host can be brought into shape with: commands alone. */
+/** The subset of HostShell that is needed to set up a host. */
 export type HostCommands = Pick<HostShell, "target" | "exec">;
 
 export interface HostShell {
   /** "user@host:port", for messages. */
   readonly target: string;
-  /** Resolves for every exit code; rejects with `ssh_failed` or `timeout`. stdout and stderr are cut at 1 MiB each. */
+  /**
+   * Resolves for any exit code, and rejects with `ssh_failed` or `timeout`. stdout and stderr are truncated to 1 MiB
+   * each.
+   */
   exec(argv: readonly string[], options?: ExecOptions): Promise<ExecResult>;
-  /** A duplex to a unix socket of the host. */
+  /** Opens a stream to a Unix socket on the host. */
   dial(socketPath: string): Promise<Duplex>;
   close(): Promise<void>;
-  /** Resolves once the connection has ended, with why. */
+  /** Resolves with the reason when the connection ends. */
   readonly closed: Promise<string>;
 }

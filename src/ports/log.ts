@@ -1,4 +1,4 @@
-// Structured log lines. No secret ever goes in.
+// Defines the interface for structured logging. Never pass secrets to it.
 
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>>;
 
@@ -7,6 +7,6 @@ export interface Log {
   info(message: string, fields?: LogFields): void;
   warn(message: string, fields?: LogFields): void;
   error(message: string, fields?: LogFields): void;
-  /** A log that adds these fields to each line. */
+  /** Returns a logger that adds these fields to each line. */
   with(fields: LogFields): Log;
 }

@@ -1,14 +1,15 @@
-// A background loop: runs when it is woken, and again after the time that the last run named. One run at a time: any number of wake-ups
-// before it starts are one, and any number during it lead to one more. A run that failed is tried again.
+// Runs a function in the background when it is woken, and again after the delay that the last run returned. Runs never
+// overlap: wake-ups before a run are merged into it, and wake-ups during a run cause one more run. A failed run is
+// retried.
 
 import type { Clock, Timer } from "./clock.ts";
 
 export type LoopInput = {
   readonly clock: Pick<Clock, "after">;
-  /** Resolves with the milliseconds until the next run; undefined: not before somebody wakes the loop. */
+  /** Resolves with the delay until the next run in milliseconds, or with undefined to wait for the next `wake`. */
   readonly run: () => Promise<number | undefined>;
   readonly onError: (error: unknown) => void;
-  /** The wait after a run that failed. */
+  /** The delay after a failed run. */
   readonly retryMs: number;
 };
 
@@ -31,7 +32,7 @@ export class Loop {
     return this.#isRunning;
   }
 
-  /** Another run follows at once. */
+  /** True if another run is pending. */
   get isWoken(): boolean {
     return this.#isWoken;
   }
@@ -43,13 +44,13 @@ export class Loop {
     queueMicrotask(() => void this.#runAll());
   }
 
-  /** Replaces the date of the next run. */
+  /** Schedules the next run, replacing any earlier timer. */
   wakeIn(delayMs: number): void {
     this.#timer?.cancel();
     if (!this.#isStopped) this.#timer = this.#input.clock.after(delayMs, () => this.wake());
   }
 
-  /** A run that is under way ends by itself; none follows. */
+  /** Prevents further runs. A run in progress is not interrupted. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();

@@ -1,5 +1,6 @@
-// What the agent drives to make routes true on its node: the mesh, the kernel's rules, the resolver, the ingress. Each is one part that is
-// handed the whole view and makes its own piece match, as often as it is asked; a simulator stands in for all.
+// Defines the interfaces through which the agent applies routes on its node. The mesh, firewall, DNS resolver and
+// ingress each have a controller, which gets the whole view and reconciles its own part idempotently. The simulator
+// replaces all of them.
 
 import type { ServiceId, TaskId } from "../core/model/ids.ts";
 import type {
@@ -12,7 +13,10 @@ import type {
 } from "../core/model/routes.ts";
 import type { NodeWork, TaskWork } from "../core/model/work.ts";
 
-/** All that a part may look at. What peers said of their own tasks' readiness is already in the endpoints' standing. */
+/**
+ * The input of every network controller. The endpoints' `standing` already includes the readiness that peers reported
+ * for their own tasks.
+ */
 export type NetworkView = {
   readonly node: NodeWork;
   readonly mesh: MeshRoutes;
@@ -21,46 +25,56 @@ export type NetworkView = {
   readonly ingress: readonly IngressRoutes[];
   readonly certificates: readonly CertificateRoutes[];
   readonly challenges: ChallengeRoutes["answers"];
-  /** Where calls of services that may fall asleep are held while there is no endpoint for them; absent: nowhere. */
+  /**
+   * For each service that can sleep: where its connections are held while it has no endpoint. Absent if there are none.
+   */
   readonly activations?: ReadonlyMap<ServiceId, Activation>;
-  /** The node's own tasks, those that are to end included. */
+  /** The node's own tasks, including those that are to stop. */
   readonly tasks: readonly TaskWork[];
 };
 
-/** `ports`: by the port inside of the service's containers, where it is listened for at `address`. */
+/**
+ * `ports` maps a port in the service's containers to the port at `address` on which the agent accepts its connections.
+ */
 export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 
 export interface NetworkPart {
   /** For messages: "mesh", "firewall", "resolver", "ingress". */
   readonly name: string;
-  /** What is wrong although all that can be in force is, in words: told, and waited for by nobody. */
+  /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
   readonly trouble?: string | undefined;
-  /** It serves callers from outside: the node's own tasks start without it. */
+  /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly isForCallers?: true;
-  /** Makes the node match; resolves when it is in force, rejects in words. Called one at a time; nothing changes when nothing must. */
+  /**
+   * Applies the view to the node. Resolves when it is in effect, or rejects with a readable message. Calls never
+   * overlap, and change nothing if the node already matches.
+   */
   apply(view: NetworkView): Promise<void>;
-  /** Takes away all that it put on the node: the node leaves the cluster. */
+  /** Removes everything that the controller installed. Called when the node leaves the cluster. */
   remove(): Promise<void>;
 }
 
-/** Asks the kernel how many connections to a container are open, so that a task that nobody talks to is not kept waiting. */
+/** Counts a container's open connections in the kernel, so that a task without connections can stop without waiting. */
 export interface ConnectionCounter {
-  /** Established connections to this address from outside of it. */
+  /** Returns the number of established connections to this address from other addresses. */
   openTo(address: string): Promise<number>;
-  /** Ends what is left of connections to this address, once its container is gone: the next packet of a client finds another endpoint. */
+  /**
+   * Deletes the remaining connections to this address after its container is removed, so that a client's next packet
+   * reaches another endpoint.
+   */
   forget(address: string): Promise<void>;
 }
 
-/** Which tasks have their network; `reason`: why the others wait. */
+/** Reports which tasks have their network configured. `reason` says why the others are waiting. */
 export type NetworkState = {
   readonly isInForceFor: (taskId: TaskId) => boolean;
   readonly reason: string;
 };
 
-/** What containers need of the host to be in the cluster's network. */
+/** The host-side settings that containers need to join the cluster's network. */
 export type Wiring = {
-  /** How the engine is to make the bridge of this name. */
+  /** Returns the driver options with which the engine must create the bridge of this name. */
   readonly bridgeOptions: (name: string) => Promise<Readonly<Record<string, string>>>;
-  /** The file that a task is shown as its resolv.conf; undefined where it has none of ours. */
+  /** Returns the path of the file to mount as the task's resolv.conf, or undefined if davit provides none. */
   readonly resolvConf: (task: TaskWork) => string | undefined;
 };

@@ -1,21 +1,25 @@
-// The two streams to a node's agent, as the coordinator's session loop sees them. The SSH adapter and the simulator implement it.
+// Defines how the coordinator's session loop connects to a node's agent. The SSH adapter and the simulator implement
+// it.
 
 import type { AgentFrame, CoordinatorFrame } from "../core/protocol/frames.ts";
 
-/** One open control stream: frames in order, until it closes. */
+/** An open control stream, which delivers frames in order until it closes. */
 export interface ControlStream {
   send(frame: CoordinatorFrame): void;
-  /** True while a large frame waits to be written. Sending another one then closes the stream as stuck. */
+  /** True while a large frame is waiting to be written. Sending another large frame then closes the stream as stuck. */
   readonly isFull?: boolean;
-  /** Called for each frame, in order. Set before anything is read. */
+  /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
   onFrame(receive: (frame: AgentFrame) => void): void;
-  /** Called once, with why. */
+  /** Sets the listener that is called once with the reason when the stream closes. */
   onClose(closed: (reason: string) => void): void;
   close(reason: string): void;
 }
 
-/** How to reach agents. */
+/** Opens connections to agents. */
 export interface AgentDialer<Target> {
-  /** Opens the control stream of a node; rejects with `ssh_failed` in words. `via`: through another node's connection. */
+  /**
+   * Opens a node's control stream, through the connection of the node `via` if given. Rejects with `ssh_failed` and a
+   * readable message.
+   */
   control(target: Target, via?: Target): Promise<ControlStream>;
 }

@@ -1,23 +1,30 @@
-// How an agent reaches the agents of its peers, and whether a container answers: TCP over the mesh. The simulator stands in for it.
+// Defines how an agent connects to other agents and probes containers, by TCP over the mesh. The simulator has its own
+// implementation.
 
 import type { PeerFrame } from "../core/protocol/peer-frames.ts";
 
-/** One stream between two agents: frames in order, until it closes. What comes in is only known to be an object with a type. */
+/**
+ * A stream between two agents, which delivers frames in order until it closes. Incoming frames are only checked to be
+ * objects with a `type`.
+ */
 export interface PeerStream {
   send(frame: PeerFrame): void;
-  /** Called for each frame, in order. Set before anything is read. */
+  /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
   onFrame(receive: (frame: { readonly type: string }) => void): void;
-  /** Called once, with why. */
+  /** Sets the listener that is called once with the reason when the stream closes. */
   onClose(closed: (reason: string) => void): void;
   close(reason: string): void;
 }
 
 export interface PeerLinks {
-  /** Opens a stream to the agent at a mesh address; rejects in words, within seconds. */
+  /** Opens a stream to the agent at a mesh address. On failure it rejects within seconds, with a readable message. */
   dial(address: string): Promise<PeerStream>;
-  /** Listens at a mesh address, in place of what it listened at before; nothing happens when it does already. Rejects while the address is not there. */
+  /**
+   * Listens on a mesh address instead of the previous one. Does nothing if it already listens there. Rejects while the
+   * node does not have the address.
+   */
   listenAt(address: string, accept: (stream: PeerStream, from: string) => void): Promise<void>;
-  /** Whether a container's kernel answers at its address, with a refusal at least, within half a second. */
+  /** Whether a container responds at its address within half a second. A refused connection counts as a response. */
   answers(address: string): Promise<boolean>;
   close(): void;
 }

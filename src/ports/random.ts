@@ -1,7 +1,7 @@
-// Randomness as an input: the simulator's is a function of its seed.
+// Defines the source of randomness, so that the simulator can inject a seeded one.
 
 export interface Random {
   bytes(length: number): Uint8Array;
-  /** 0 ≤ x < 1. */
+  /** Returns a number x with 0 ≤ x < 1. */
   fraction(): number;
 }

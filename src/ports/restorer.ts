@@ -1,16 +1,17 @@
-// Starts a coordinator's data from a backup, as the command line sees it: a preview first, then the change. The coordinator's side implements it.
+// Defines how the CLI restores a coordinator's data from a backup: it gets a preview first, then applies the restore.
+// The coordinator's code implements this interface.
 
 import type { BackupManifest } from "../core/model/backup.ts";
 
 export type RestoreRequest = {
   readonly dataDir: string;
-  /** A checked backup. Absent: the data in the directory stays, and the nodes are made to accept it. */
+  /** A verified backup. If absent, the data in the directory is kept, and the nodes are made to accept it. */
   readonly backup?: UnpackedBackup;
-  /** Replaces newer data, and takes nodes from a coordinator that runs. */
+  /** Allows replacing newer data, and taking over nodes from a running coordinator. */
   readonly force: boolean;
 };
 
-/** `files`: contents by name. */
+/** `files` maps each file name to its contents. */
 export type UnpackedBackup = {
   readonly manifest: BackupManifest;
   readonly files: ReadonlyMap<string, Uint8Array>;
@@ -20,35 +21,39 @@ export type RestorePreview = {
   readonly clusterId: string;
   readonly revision: number;
   readonly nodes: readonly NodePreview[];
-  /** What becomes of what the nodes run and the backup does not know, in sentences. */
+  /** Sentences that explain what happens to workloads that run on the nodes but are not in the backup. */
   readonly notes: readonly string[];
 };
 
 export type NodePreview = {
   readonly name: string;
   readonly host: string;
-  /** Tasks that it runs; absent if it did not answer. */
+  /** The number of tasks that the node runs. Absent if it did not respond. */
   readonly tasks?: number;
-  /** Why it did not answer, or will not obey; empty if all is well. */
+  /** Why the node did not respond, or will reject the coordinator. Empty if there is no problem. */
   readonly problem: string;
-  /** The newest copy of the state that it keeps, if that is newer than the backup. */
+  /** The newest state backup on the node, if it is newer than the backup being restored. */
   readonly newerCopy?: string;
 };
 
 export interface PreparedRestore {
   readonly preview: RestorePreview;
-  /** Puts the data in place. Gives the folder with the data that was there before, if there was any. */
+  /** Moves the restored data into place. Returns the folder with the previous data, if there was any. */
   finish(): Promise<string | undefined>;
-  /** Leaves everything as it was. */
+  /** Cancels the restore without changing anything. */
   discard(): Promise<void>;
 }
 
 export interface Restorer {
-  /** The backup in an encrypted copy of the state, as a node keeps it. Throws `invalid_input` if the key does not open it. */
+  /**
+   * Decrypts a state backup from a node and returns the backup archive in it. Throws `invalid_input` if the key is
+   * wrong.
+   */
   openCopy(copy: Uint8Array, recoveryKey: string): Uint8Array;
   /**
-   * Asks the nodes and changes nothing yet. Rejects with `conflict` while a coordinator uses the data or the nodes, and if the directory has the data of
-   * another cluster; with `out_of_sequence` if its data is newer; with `already_exists` if it has this backup.
+   * Queries the nodes without changing anything yet. Rejects with `conflict` if a coordinator is using the data or the
+   * nodes, or if the directory has another cluster's data. Rejects with `out_of_sequence` if the directory's data is
+   * newer, and with `already_exists` if it already contains this backup.
    */
   prepare(request: RestoreRequest): Promise<PreparedRestore>;
 }

@@ -1,4 +1,5 @@
-// Signing and verifying of claims. Which claims are right is decided in auth (real code everywhere); only the signature is behind these ports.
+// Defines the interfaces for signing and verifying JWT claims. They cover only the signature. The claims themselves are
+// checked in src/auth, which is never replaced by a fake.
 
 export type Claims = {
   readonly iss: string;
@@ -17,11 +18,14 @@ export type Claims = {
 };
 
 export interface Signer {
-  /** A compact JWT over the claims, by the newest key. */
+  /** Returns a compact JWT with the claims, signed with the newest key. */
   sign(claims: Claims): Promise<string>;
 }
 
 export interface Verifier {
-  /** The claims of a token whose signature is by a known key; throws DavitError `unauthenticated`. Checks no claim. */
+  /**
+   * Returns the claims of a token signed by a known key, without checking them. Otherwise throws the DavitError
+   * `unauthenticated`.
+   */
   verify(token: string): Promise<Claims>;
 }

@@ -1,5 +1,6 @@
-// Which keys are offered to an SSH server, in which order, and what to say when none was taken. Keys given as files come first:
-// they were named on purpose, and a server counts every offer (MaxAuthTries, 6 by default).
+// Chooses the keys to offer to an SSH server, and builds the error for a server that rejects all of them. Key files are
+// offered first, because the user named them explicitly and the server limits the number of offers (MaxAuthTries,
+// default: 6).
 
 import {
   BaseAgent,
@@ -14,18 +15,18 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { fingerprint } from "./host-keys.ts";
 import { type Credentials, showTarget, type SshTarget } from "./target.ts";
 
-/** One key to offer: with its private half, or through the agent that holds it. */
+/** A key to offer: either a private key, or a public key with the ssh-agent that signs for it. */
 type Offer = { readonly label: string; readonly key: ParsedKey; readonly agent?: BaseAgent };
 
 export type Authentication = {
   readonly handler: AuthHandlerMiddleware;
-  /** The error to show after a server refused. `reason` is what ssh2 said. */
+  /** Builds the error to show when the server rejects the login. `reason` is the error message from ssh2. */
   refusal(target: SshTarget, reason: string): DavitError;
 };
 
 /**
- * Prepares the offers. A key that cannot be read is left out, for another may do. Rejects with `invalid_input` when none can be read, with
- * `ssh_failed` when there is none at all.
+ * Collects the keys to offer. Unreadable keys are skipped, because another key may work. If no key is left, rejects
+ * with `invalid_input` when a key was unreadable, and with `ssh_failed` otherwise.
  */
 export async function prepareAuthentication(target: SshTarget, credentials: Credentials): Promise<Authentication> {
   const read = credentials.identities.map((text) => tryKey(text));
@@ -98,7 +99,7 @@ function identitiesOf(agent: BaseAgent): Promise<readonly ParsedKey[]> {
   });
 }
 
-/** An agent that knows one key only, so that each offer is seen one by one. */
+/** Wraps an ssh-agent and exposes only one of its keys, so that keys are offered one at a time. */
 class OneKeyAgent extends BaseAgent<ParsedKey> {
   readonly #agent: BaseAgent;
   readonly #key: ParsedKey;
@@ -128,7 +129,7 @@ function handlerOf(target: SshTarget, offers: readonly Offer[]): AuthHandlerMidd
   const queue = [...offers];
   return (methodsLeft, _partial, next) => {
     const offer = methodsLeft === null || methodsLeft.includes("publickey") ? queue.shift() : undefined;
-    // ssh2 ends with an authentication error on `false`, which its types leave out
+    // Passing `false` makes ssh2 fail with an authentication error. Its type definitions omit this value.
     if (offer === undefined) return next(false as never);
     const username = target.user;
     if (offer.agent === undefined) return next({ type: "publickey", username, key: offer.key as never });

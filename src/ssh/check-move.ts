@@ -1,4 +1,5 @@
-// Checks both hosts for what would make the last step of a volume move fail. It runs before the services stop, so a refusal causes no outage.
+// Checks both hosts for problems that would make the last step of a volume move fail. It runs before the services are
+// stopped, so a rejected move causes no outage.
 
 import { dirname } from "node:path/posix";
 import { DavitError } from "../core/model/errors.ts";
@@ -15,11 +16,11 @@ export type MoveCheck = {
   readonly volume: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly transferId: string;
-  /** The target has older data of this volume, which the move may replace. */
+  /** True if the target node has stale data of this volume, which the move may overwrite. */
   readonly replaces: boolean;
 };
 
-/** Rejects with `conflict` if the move cannot succeed, and with another code if a host cannot be asked. */
+/** Rejects with `conflict` if the move cannot succeed, and with another code if a host cannot be checked. */
 export async function checkMove(check: MoveCheck): Promise<void> {
   const { from, to, volume, labels, replaces } = check;
   const refusal = (reason: string, wayOut: string): DavitError =>
@@ -39,7 +40,7 @@ export async function checkMove(check: MoveCheck): Promise<void> {
       `choose another node. Or, if that data is not needed, run docker volume rm ${volume} on ${to.name}, then move the volume again`,
     );
   }
-  // the engine's API accepts such a key, but its command line does not
+  // Docker's API accepts label keys with whitespace or `=`, but its command line does not.
   const key = Object.keys(labels).find((name) => /[\s=]/.test(name));
   if (key !== undefined)
     throw refusal(
@@ -57,7 +58,10 @@ async function foreignContainers(host: Host, volume: string): Promise<readonly s
     .filter((line) => line !== "" && !line.includes(" "));
 }
 
-/** Data that an earlier try of the same move has put in place is not foreign. */
+/**
+ * Returns whether the target volume has data that davit does not manage. Data from an earlier attempt of the same move
+ * does not count.
+ */
 async function hasForeignData({ to, volume, transferId }: MoveCheck): Promise<boolean> {
   const path = (await outputOf(to, ["docker", "volume", "inspect", "--format", "{{.Mountpoint}}", volume])).trim();
   const mark = await to.shell.exec(["cat", `${dirname(path)}/${TRANSFER_MARK}`], { root: true });

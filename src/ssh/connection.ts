@@ -1,5 +1,5 @@
-// One authenticated SSH connection: through its hops, with the host key judged before any key is offered, kept alive, and with every way to
-// fail put into words. What is done with it is in host-shell.ts and node-links.ts.
+// Opens an authenticated SSH connection with keep-alives, through jump hosts if needed. Verifies each host key before
+// it offers a key, and turns every failure into a clear error. host-shell.ts and node-links.ts use the connection.
 
 import { connect as connectTcp, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -10,7 +10,7 @@ import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, refusalOfHostKey, wantedKeyAlgorithms } from "./host-keys.ts";
 import { type Credentials, type HostKeyRule, showTarget, type SshTarget } from "./target.ts";
 
-/** A host on the way, or the last one. */
+/** A jump host or the final host. */
 export type Hop = {
   readonly target: SshTarget;
   readonly credentials: Credentials;
@@ -18,37 +18,40 @@ export type Hop = {
 };
 
 export type KeepAlive = { readonly intervalMs: number; readonly misses: number };
-/** Control connections notice a dead peer within a lease: the fourth tick, at 6 s, finds three unanswered. */
+/**
+ * Control connections must detect a dead peer within one lease. The fourth tick, after 6 s, finds three unanswered
+ * keep-alives.
+ */
 export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, misses: 3 };
-/** Bulk connections share a slow link with their own uploads: an answer may wait behind megabytes. */
+/** On a bulk connection over a slow link, a keep-alive can be queued behind megabytes of upload. */
 export const BULK_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, misses: 6 };
 
 export type ConnectOptions = {
   readonly handshakeLimits: HandshakeLimits;
   readonly keepAlive: KeepAlive;
-  /** For TCP alone. */
+  /** Timeout for the TCP connection only. */
   readonly connectTimeoutMs: number;
-  /** For the handshake and the login after it. */
+  /** Timeout for the SSH handshake and the login. */
   readonly handshakeTimeoutMs: number;
-  /** A connection to start from, instead of this machine: for indirect probes. */
+  /** Tunnels through this connection instead of connecting from this machine. Used for indirect probes. */
   readonly through?: Connection;
 };
 
 export type Connection = {
   readonly target: SshTarget;
   readonly client: Client;
-  /** "type base64", as shown in the handshake and accepted. */
+  /** The accepted host key, as "type base64". */
   readonly hostKey: string;
-  /** The hops before it, with the keys they showed. */
+  /** The connections to the jump hosts, in order. */
   readonly jump: readonly Connection[];
-  /** The connection of another node that it started from, if it did. */
+  /** The connection to another node that this one is tunnelled through, if any. */
   readonly through?: Connection;
-  /** Resolves once it has ended, with why. */
+  /** Resolves with the reason when the connection has closed. */
   readonly closed: Promise<string>;
   close(): void;
 };
 
-/** Opens a connection to the last hop through those before it. Rejects with DavitError `ssh_failed`. */
+/** Connects to the last hop, through the hops before it. Rejects with a DavitError `ssh_failed`. */
 export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOptions): Promise<Connection> {
   const opened: Connection[] = [];
   let previous = options.through;
@@ -105,7 +108,7 @@ function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
   });
 }
 
-/** A TCP stream to `target` that starts at another host. */
+/** Opens a TCP stream to `target` through the SSH connection `from`. */
 async function forward(from: Connection, target: SshTarget, timeoutMs: number): Promise<Duplex> {
   const opening = new Promise<Duplex>((resolve, reject) => {
     from.client.forwardOut("127.0.0.1", 0, target.host, target.port, (error, channel) =>
@@ -126,7 +129,7 @@ async function forward(from: Connection, target: SshTarget, timeoutMs: number): 
   }
 }
 
-/** Rejects after `timeoutMs`; what comes later is given to `discard`. */
+/** Rejects after `timeoutMs`. A value that arrives later is passed to `discard`. */
 async function within<Value>(
   promise: Promise<Value>,
   timeoutMs: number,
@@ -167,7 +170,7 @@ async function handshake(
       reject(refused ?? (keys ? authentication.refusal(target, error.message) : handshakeFailed(target, error)));
       client.destroy();
     });
-    // a stream through another host stays half open until this side ends too, and no keep-alive runs on it any more
+    // A tunnelled stream stays half-open until this side closes it too, and keep-alives no longer run on it.
     client.once("end", () => socket.destroy());
     client.once("close", () => {
       reject(refused ?? handshakeFailed(target, new Error(lastError)));

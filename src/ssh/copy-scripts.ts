@@ -1,22 +1,29 @@
-// What keeps a second copy of a volume on another host. The complete copy has the volume's own name there. A newer one grows beside it from hard
-// links to its files, and takes its place when it is complete. So a host that dies in the middle leaves a whole copy. Argument lists; runs nothing.
+// Builds the commands that maintain a replica of a volume on another host. The complete replica has the volume's own
+// name there. Each sync writes to a staging volume, which starts as hard links to the replica's files and replaces the
+// replica when it is complete. A host that fails during a sync therefore still has a complete replica.
 
 import type { VolumeId } from "../core/model/ids.ts";
 import { DIFFER, LIST, SAME, volumeScript, SINCE } from "./volume-scripts.ts";
 
-/** The engine's volume in which a newer copy grows. */
+/** Returns the name of the Docker volume in which the next replica is staged. */
 export function growingName(id: VolumeId): string {
   return `davit-copying-${id}`;
 }
 
-/** Files of a growing copy have more links than those of the volume. Without them a new link still shows by the time of the change. */
+/**
+ * Link counts are left out, because files in the staging volume have extra hard links. New links are still found by
+ * ctime.
+ */
 const LIST_WITHOUT_LINKS = LIST.replace("%n", "-");
-/** `copy`: the directory of a volume, if it holds a copy. */
+/** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
 const COPY = `copy() { place "$1" 2>/dev/null | { read -r path && [ -e "\${path%/*}/${SINCE}" ] && echo "$path"; }; }`;
 
 export type CopyPlaces = { readonly growing: string; readonly volume: string };
 
-/** Writes since when the copy lacks changes, and what is in it: of the growing one, otherwise of the complete one. */
+/**
+ * Prints the last sync time and the file list of the staging volume, or of the complete replica if there is no staging
+ * volume.
+ */
 export function listCopyArgv({ growing, volume }: CopyPlaces): readonly string[] {
   return volumeScript(
     `${LIST_WITHOUT_LINKS}${COPY}
@@ -34,15 +41,15 @@ fi`,
 
 export type CopyPass = {
   readonly volume: string;
-  /** A directory of the host for lists. */
+  /** A working directory on the host, for file lists. */
   readonly work: string;
-  /** The node that has the volume: times of another one mean nothing here. */
+  /** The node that has the source volume. A sync time recorded by another node is ignored. */
   readonly nodeId: string;
-  /** Containers that use it are paused: nothing may change any more, and every fault counts. */
+  /** True if the volume's containers are paused. No file may change then, so every error is fatal. */
   readonly isPaused: boolean;
 };
 
-/** Reads what `listCopyArgv` writes, notes what differs, and says how many files that are. */
+/** Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. */
 export function compareCopyArgv({ volume, work, nodeId, isPaused }: CopyPass): readonly string[] {
   return volumeScript(
     `${LIST_WITHOUT_LINKS}
@@ -66,7 +73,7 @@ echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
   );
 }
 
-/** Lets a newer copy grow from the complete one, unless one grows already. */
+/** Creates the staging volume from hard links to the complete replica, unless it already exists. */
 export function growArgv({ growing, volume }: CopyPlaces, clusterId: string): readonly string[] {
   return volumeScript(
     `${COPY}
@@ -83,17 +90,20 @@ fi`,
   );
 }
 
-/** Writes the names of files that the volume does not have any more. */
+/** Prints the names of the files that have been deleted from the source volume. */
 export function goneArgv(work: string): readonly string[] {
   return volumeScript('cat "$1/gone"', work);
 }
 
-/** Call it when a pass has arrived. Writes when the last comparison began. What changes later is not in the copy. */
+/**
+ * Prints the start time of the last comparison; later changes are not in the replica. Call it after a pass has been
+ * transferred.
+ */
 export function sinceArgv(work: string, nodeId: string): readonly string[] {
   return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
 }
 
-/** Keeps that beside the growing copy. */
+/** Reads the output of `syncTimeArgv` and stores it next to the staging volume's data. */
 export function keepSinceArgv(growing: string): readonly string[] {
   return volumeScript(
     `path=$(place "$1")
@@ -103,7 +113,7 @@ mv "\${path%/*}/${SINCE}.new" "\${path%/*}/${SINCE}"`,
   );
 }
 
-/** Reads what `listCopyArgv` writes, and fails unless it is what the volume had at the last comparison. */
+/** Reads the output of `listReplicaArgv`, and fails unless it matches the source volume at the last comparison. */
 export function verifyCopyArgv(work: string): readonly string[] {
   return volumeScript(
     `work=$1
@@ -115,8 +125,8 @@ ${SAME}`,
 }
 
 /**
- * Pauses the containers that use these volumes. systemd lets them go on after `limitS` seconds, whatever becomes of the coordinator, the agent and this
- * script.
+ * Pauses the containers that use these volumes. A systemd timer unpauses them after `limitS` seconds, even if the
+ * coordinator, the agent or this script fails.
  */
 export function pauseArgv(work: string, limitS: number, volumes: readonly string[]): readonly string[] {
   return volumeScript(
@@ -134,7 +144,7 @@ docker pause $ids >/dev/null`,
   );
 }
 
-/** Lets these containers go on. Fails if one has run since they were paused. */
+/** Unpauses the containers. Fails if one of them is already running again. */
 export function resumeArgv(work: string, volumes: readonly string[]): readonly string[] {
   return volumeScript(
     `work=$1

@@ -1,5 +1,6 @@
-// A stream to a unix socket of a host. First by forwarding (direct-streamlocal@openssh.com); where sshd forbids that, by running
-// `davit agent dial` there. OpenSSH answers "connect failed" in both cases, so the second way is tried whenever the first one fails.
+// Opens a stream to a Unix socket on a host. Tries socket forwarding (direct-streamlocal@openssh.com) first, and falls
+// back to running `davit agent dial` for an sshd that forbids it. OpenSSH reports "connect failed" both for forbidden
+// forwarding and for an unreachable socket, so the error does not show whether the fallback is needed.
 
 import type { Duplex } from "node:stream";
 import type { ClientChannel } from "ssh2";
@@ -10,19 +11,22 @@ import { AGENT_BINARY, BULK_SOCKET, CONTROL_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { showTarget } from "./target.ts";
 
-/** What `davit agent dial` is given for each socket. */
+/** The argument of `davit agent dial` for each socket. */
 const DIAL_NAMES: Readonly<Record<string, string>> = {
   [CONTROL_SOCKET]: "control",
   [BULK_SOCKET]: "http",
 };
 
-/** sshd's MaxSessions is 10 by default; two are left for short commands. Forwarded streams do not count. */
+/**
+ * sshd's MaxSessions defaults to 10, and two are reserved for short commands. Forwarded streams do not count as
+ * sessions.
+ */
 const MAX_DIAL_SESSIONS = 8;
 const sessionGates = new WeakMap<Connection, Semaphore>();
-/** Connections on which forwarding worked once: a failure there is the socket's, not sshd's. */
+/** Connections on which forwarding has worked. There, a failure is caused by the socket, so the fallback is skipped. */
 const forwards = new WeakSet<Connection>();
 
-/** Opens the stream, or rejects with `ssh_failed` (`too_many` when the fallback's sessions are all in use). */
+/** Opens the stream. Rejects with `ssh_failed`, or with `too_many` if all sessions for the fallback are in use. */
 export async function dialSocket(connection: Connection, path: string): Promise<Duplex> {
   try {
     const channel = await forwardTo(connection, path);
@@ -66,7 +70,7 @@ async function dialByCommand(connection: Connection, path: string, name: string)
   }
 }
 
-/** The channel reports the command's last words as its error if it ends by itself. */
+/** Runs `davit agent dial`. If the command fails, the channel emits an error with the end of its stderr. */
 function execDial(connection: Connection, name: string): Promise<ClientChannel> {
   return new Promise((resolve, reject) => {
     connection.client.exec(quoteArgv([AGENT_BINARY, "agent", "dial", name]), (error, channel) => {
@@ -75,7 +79,7 @@ function execDial(connection: Connection, name: string): Promise<ClientChannel> 
       channel.stderr.on("data", (chunk: Buffer) => {
         said = (said + chunk.toString()).slice(-500);
       });
-      // heard at least here: an error that nobody listens to would end the process
+      // An `error` event without a listener would crash the process.
       channel.on("error", () => undefined);
       channel.on("exit", (code: number | null) => {
         if (code !== 0) channel.emit("error", new Error(`davit agent dial ended with code ${code}: ${said.trim()}`));

@@ -1,14 +1,18 @@
-// What connects a program on one node with a program on another, over the second one's SSH server. The key is made for one connection. It opens
-// no shell and forwards nothing: it leads to two named pipes, at which the program waits. Argument lists; runs nothing.
+// Builds the commands that connect a program on one node directly to a program on another node, through the second
+// node's SSH server. Each connection uses a one-time key. The key allows no shell and no forwarding, only access to two
+// named pipes that the receiving program uses.
 
 import { RUNTIME_DIR, USER, USER_HOME } from "./paths.ts";
 
-/** In memory. Each script has a folder here, whose name begins with its process id. */
+/** On tmpfs. Each script has a folder here whose name starts with its process ID. */
 const PLACE = `${RUNTIME_DIR}/direct`;
-/** Not the file with the cluster's key, so that no fault here locks the coordinator out. */
+/** Separate from the file with the cluster's key, so that a bug here cannot lock the coordinator out. */
 const KEYS_FILE = ".ssh/authorized_keys2";
 
-/** `list_keys` also deletes what killed scripts have left. Until then their keys lead to pipes that nobody reads, and expire. */
+/**
+ * `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until then, their keys only reach pipes
+ * without a reader, and they expire.
+ */
 const COMMON = `set -euo pipefail
 shopt -s nullglob
 install -d -m 750 -g ${USER} ${PLACE}
@@ -30,7 +34,10 @@ function script(text: string, ...words: readonly string[]): readonly string[] {
   return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-direct", ...words];
 }
 
-/** Writes a line when the key is accepted. Then waits for one connection, withdraws the key, and runs the program on that connection. */
+/**
+ * Authorizes the key and prints an empty line. Then waits for one connection, revokes the key, and runs the program
+ * with that connection as its input and output.
+ */
 export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
   return script(
     `# a login that must fail is not tried: programs such as fail2ban count it
@@ -58,7 +65,7 @@ export type Peer = {
   readonly hostKey: string;
 };
 
-/** Most processors have instructions for AES, which OpenSSH's first choice does not use. */
+/** AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
 const OPTIONS = [
   "BatchMode=yes",
   "IdentitiesOnly=yes",
@@ -74,8 +81,9 @@ const OPTIONS = [
 ];
 
 /**
- * Reads the private key up to a zero byte, and writes a line when it is connected. The program reads the rest of the input, and then the
- * connection. A connection that breaks ends the script's whole process group: a program may wait for an answer for good.
+ * Reads a NUL-terminated private key from standard input, connects, and prints an empty line. The program then reads
+ * the rest of standard input, followed by the connection. If the connection breaks, the whole process group is killed,
+ * because the program could otherwise wait forever for a response.
  */
 export function connectArgv({ host, port, hostKey }: Peer, argv: readonly string[]): readonly string[] {
   return script(

@@ -1,5 +1,6 @@
-// A control stream over any duplex: frames in order, one being written and a bounded queue behind it. What cannot be written while the queue is
-// full means that the other side has stopped reading: the stream is closed as stuck, so that the node is tried anew and nothing piles up.
+// Implements a control stream on any duplex stream. Frames are written one at a time from a bounded queue. If the queue
+// overflows, the agent has stopped reading, so the stream is closed as stuck. The coordinator then reconnects, and
+// memory use stays bounded.
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "../core/model/errors.ts";
@@ -7,7 +8,10 @@ import { encodeFrame, FrameDecoder } from "../core/protocol/codec.ts";
 import { type AgentFrame, type CoordinatorFrame, MAX_QUEUED_BYTES } from "../core/protocol/frames.ts";
 import type { ControlStream } from "../ports/node-session.ts";
 
-/** Wraps a duplex. `connectionClosed` tells why, when the connection below it ends; `release` is called once when the stream has ended. */
+/**
+ * Wraps a duplex stream. `connectionClosed` resolves with the reason when the underlying connection closes. `release`
+ * is called once when the stream closes.
+ */
 export function openFrameStream(duplex: Duplex, connectionClosed: Promise<string>, release: () => void): ControlStream {
   return new FrameStream(duplex, connectionClosed, release);
 }
@@ -16,7 +20,10 @@ class FrameStream implements ControlStream {
   readonly #duplex: Duplex;
   readonly #release: () => void;
   readonly #decoder = new FrameDecoder();
-  /** Behind the frame that is being written. A frame may be larger than the limit: one such may wait, and does not count. */
+  /**
+   * Frames that wait for the current write. One frame that is larger than the limit may be queued, and does not count
+   * towards the limit.
+   */
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;
   #isLargeWaiting = false;
@@ -78,7 +85,7 @@ class FrameStream implements ControlStream {
     this.#closed?.(reason);
   }
 
-  /** The connection's own end, if that is the cause, says more than "the stream ended". */
+  /** Closes with the underlying connection's close reason if there is one, because it is more specific. */
   #endedBelow(connectionClosed: Promise<string>): void {
     const stream = new Promise<string>((resolve) => setImmediate(() => resolve("the agent closed the stream")));
     void Promise.race([connectionClosed, stream]).then((reason) => this.close(reason));

@@ -1,7 +1,8 @@
-// Limits how much happens at once. sshd refuses handshakes in parallel (MaxStartups 10:30:100) and newer ones punish a source that
-// makes many: so a coordinator that lost all nodes at once connects to a few of them at a time.
+// Limits the number of concurrent SSH handshakes. sshd drops connections if too many handshakes run at once
+// (MaxStartups 10:30:100), and newer versions penalise the source address. A coordinator that has lost all connections
+// therefore reconnects to a few nodes at a time.
 
-/** At most `limit` holders at a time; the others wait in order. */
+/** Allows at most `limit` holders at a time. Others wait in FIFO order. */
 export class Semaphore {
   readonly #limit: number;
   readonly #waiting: (() => void)[] = [];
@@ -11,7 +12,7 @@ export class Semaphore {
     this.#limit = limit;
   }
 
-  /** Takes a place, now or never. The caller must `leave` if it got one. */
+  /** Acquires a permit without waiting. If it returns true, the caller must call `release`. */
   tryEnter(): boolean {
     if (this.#held >= this.#limit) return false;
     this.#held += 1;
@@ -34,12 +35,15 @@ export class Semaphore {
   }
 }
 
-/** Handshakes in progress from this coordinator: each costs both sides some milliseconds of CPU, and all share the coordinator's. */
+/**
+ * The limit for all hosts together. Each handshake costs both sides a few milliseconds of CPU time, and all of them
+ * share the coordinator's CPU.
+ */
 const MAX_HANDSHAKES = 16;
-/** Handshakes in progress with one sshd: below the 10 from which its default MaxStartups drops some at random. */
+/** The limit per sshd. With the default MaxStartups, sshd starts to drop connections at random at 10. */
 const MAX_HANDSHAKES_PER_HOST = 4;
 
-/** Limits of one coordinator: for each SSH server, and for all together. */
+/** Applies a coordinator's two handshake limits: per SSH server and in total. */
 export class HandshakeLimits {
   readonly #all = new Semaphore(MAX_HANDSHAKES);
   readonly #perHost = new Map<string, { readonly semaphore: Semaphore; users: number }>();

@@ -1,4 +1,4 @@
-// Decides whether the key that a host shows is accepted, and says why not. Pure.
+// Decides whether to accept the key that a host presents, and builds the error if it is rejected. Has no side effects.
 
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
@@ -6,7 +6,7 @@ import { assertNever } from "../core/model/invariant.ts";
 import { judgeHostKey, knownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
 import { type HostKeyRule, showTarget, type SshTarget } from "./target.ts";
 
-/** "SHA256:…" of a key's blob, as ssh-keygen -l shows it. */
+/** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
 export function fingerprint(blob: Uint8Array): string {
   return `SHA256:${createHash("sha256").update(blob).digest("base64").replace(/=+$/, "")}`;
 }
@@ -16,13 +16,15 @@ export function fingerprintOf(publicKeyLine: string): string {
   return fingerprint(Buffer.from(publicKeyLine.trim().split(/\s+/)[1] ?? "", "base64"));
 }
 
-/** The key's type is the first string of its blob (RFC 4253, 6.6). */
+/** Formats a key blob as "type base64". The type is the first string in the blob (RFC 4253, 6.6). */
 export function hostKeyLine(blob: Uint8Array): string {
   const bytes = Buffer.from(blob);
   return `${bytes.subarray(4, 4 + bytes.readUInt32BE(0)).toString("latin1")} ${bytes.toString("base64")}`;
 }
 
-/** Signature algorithms to ask a host for, so that it shows a key of a type that can be compared. Undefined: any. */
+/**
+ * Returns the host key algorithms to request, so that the host presents a key of a known type. Undefined allows any.
+ */
 export function wantedKeyAlgorithms(rule: HostKeyRule, target: SshTarget): readonly string[] | undefined {
   const types =
     rule.kind === "pinned"
@@ -32,7 +34,7 @@ export function wantedKeyAlgorithms(rule: HostKeyRule, target: SshTarget): reado
   return types.flatMap((type) => (type === "ssh-rsa" ? ["rsa-sha2-512", "rsa-sha2-256"] : [type]));
 }
 
-/** Undefined if the key is accepted, else the error to show. */
+/** Returns the error for a rejected host key, or undefined if the key is accepted. */
 export function refusalOfHostKey(rule: HostKeyRule, target: SshTarget, blob: Uint8Array): DavitError | undefined {
   const shown = Buffer.from(blob).toString("base64");
   if (rule.kind === "pinned") {

@@ -1,5 +1,5 @@
-// HostShell over one SSH connection: commands and streams to unix sockets. Every command line is quoted by quote.ts, and a password for
-// sudo travels on standard input only.
+// Implements HostShell over one SSH connection: runs commands and opens streams to Unix sockets. quote.ts quotes every
+// command line, and a sudo password is sent only on standard input.
 
 import { constants } from "node:os";
 import type { Duplex } from "node:stream";
@@ -11,14 +11,14 @@ import { dialSocket } from "./dial.ts";
 import { quoteArgv, type RootAccess, rootArgv } from "./quote.ts";
 import { showTarget } from "./target.ts";
 
-/** Long enough for what a bootstrap step asks at once; steps that install say their own. */
+/** The default timeout, long enough for quick bootstrap commands. Installation steps set their own. */
 export const EXEC_TIMEOUT_MS = 60_000;
 const MAX_OUTPUT_BYTES = 1024 * 1024;
 const SEND_PART_BYTES = 256 * 1024;
 
 export type ShellOptions = { readonly rootAccess: RootAccess; readonly sudoPassword?: string };
 
-/** A shell on an open connection. How root is reached is found by `findRootAccess`. */
+/** A shell on an open connection. `findRootAccess` determines its `rootAccess` option. */
 export class SshHostShell implements HostShell {
   readonly target: string;
   readonly closed: Promise<string>;
@@ -51,12 +51,14 @@ export class SshHostShell implements HostShell {
   }
 }
 
-/** Without a copy: an agent for several hosts at once would fill the memory of a small coordinator. */
+/**
+ * Does not copy binary input: one copy of the agent binary per host would exhaust the memory of a small coordinator.
+ */
 function bytesOf(input: string | Uint8Array): Buffer {
   return typeof input === "string" ? Buffer.from(input) : Buffer.from(input.buffer, input.byteOffset, input.byteLength);
 }
 
-/** The last line that says something: what tools put their reason in. */
+/** Returns the last non-empty line of the output, where tools usually print their error. */
 export function lastLine(output: string): string {
   return output.trim().split("\n").at(-1)?.trim() || "there is no error message";
 }
@@ -75,7 +77,8 @@ function runCommand(
       );
     };
     try {
-      // listeners are set in the callback itself: all of a quick command's answer may come in one packet
+      // Listeners are attached synchronously in the callback, because the whole response of a quick command can arrive
+      // in one packet.
       connection.client.exec(command, (error, channel) => {
         if (error) failed(error);
         else collect(channel, stdin, what, connection, options).then(resolve, reject);
@@ -115,7 +118,7 @@ function collect(
     channel.on("exit", (code: number | null, signal?: NodeJS.Signals) => {
       exitCode = code ?? 128 + (signal === undefined ? 0 : constants.signals[signal]);
     });
-    // a command that ends before it read its input makes the write fail: its exit code tells the story
+    // The write fails if the command exits before it has read its input. The exit code reports that failure.
     channel.on("error", () => undefined);
     channel.on("close", () => {
       clearTimeout(timer);
@@ -133,7 +136,7 @@ function collect(
   });
 }
 
-/** Each part is through once the other side has room for it. Rejects with what `onSent` throws. */
+/** Writes standard input in chunks, each when the remote side has room for it. Rejects if `onSent` throws. */
 async function sendInParts(
   channel: ClientChannel,
   stdin: Uint8Array,
@@ -142,26 +145,26 @@ async function sendInParts(
   for (let start = 0; start < stdin.length; start += SEND_PART_BYTES) {
     const part = stdin.subarray(start, start + SEND_PART_BYTES);
     const isSent = await new Promise<boolean>((resolve) => channel.write(part, (error) => resolve(!error)));
-    // the command has ended: its exit code tells the story
+    // The command has exited, and its exit code reports the failure.
     if (!isSent) return;
     onSent(start + part.length);
   }
   channel.end();
 }
 
-/** Why a session failed: if the connection below it ended, that says more. */
+/** Returns the reason for a failed session. Prefers the connection's close reason, which is more specific. */
 async function lostReason(connection: Connection, otherwise: string): Promise<string> {
   const settled = new Promise<string>((resolve) => setImmediate(() => resolve(otherwise)));
   return await Promise.race([connection.closed.then((reason) => `the connection ended: ${reason}`), settled]);
 }
 
-/** Text up to a limit; the rest is counted as read and dropped. */
+/** Collects text up to a size limit and discards the rest. */
 class CappedText {
   readonly #decoder = new TextDecoder();
   #text = "";
   #bytes = 0;
 
-  /** Keeps a piece and gives its text. */
+  /** Appends a chunk and returns it decoded. */
   add(chunk: Uint8Array): string {
     const text = this.#decoder.decode(chunk, { stream: true });
     if (this.#bytes < MAX_OUTPUT_BYTES) this.#text += text;

@@ -1,10 +1,14 @@
-// The engine's volumes on a host, asked and deleted with its own command line: joins look for data there, and removed volumes leave none.
+// Lists, measures and deletes Docker volumes on a host with the Docker CLI. A join uses it to find existing data, and
+// volume removal uses it to delete data.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
 import { lastLine } from "./host-shell.ts";
 
-/** Volumes by name, with the cluster whose davit made them; empty for those of others. Rejects with `unavailable`. */
+/**
+ * Maps each volume name to the ID of the cluster that created it, or to "" if davit did not create it. Rejects with
+ * `unavailable`.
+ */
 export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<string, string>> {
   const argv = ["docker", "volume", "ls", "--format", '{{.Name}} {{.Label "davit.cluster"}}'];
   const result = await shell.exec(argv, { root: true });
@@ -21,17 +25,23 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
   );
 }
 
-/** Longer nobody waits for a table. */
+/** Short, because a user is waiting for the table. */
 const SIZES_TIMEOUT_MS = 8_000;
 
-/** "SIZE NAME" for each of the volumes "$@" that are there. One that stands for a folder of the host is that folder. */
+/**
+ * Prints "SIZE NAME" for each volume in "$@" that exists. For a volume that is bound to a host folder, it measures that
+ * folder.
+ */
 const SIZES_SCRIPT = `docker volume inspect --format '{{.Name}} {{with .Options}}{{with .device}}{{.}}{{else}}{{$.Mountpoint}}{{end}}{{else}}{{.Mountpoint}}{{end}}' "$@" 2>/dev/null |
 while read -r name path; do
   size=$(du -s -B1 -- "$path" 2>/dev/null | cut -f1)
   if [ -n "$size" ]; then echo "$size $name"; fi
 done`;
 
-/** Bytes that volumes take up, by name. What was not counted in time, or is not there, is left out. */
+/**
+ * Returns the disk usage of volumes in bytes, by name. Volumes that are missing or were not measured in time are
+ * omitted.
+ */
 export async function volumeSizes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, number>> {
   const argv = ["sh", "-c", SIZES_SCRIPT, "davit-sizes", ...names];
   const { stdout } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
@@ -47,11 +57,14 @@ export async function volumeSizes(shell: HostCommands, names: readonly string[])
 export type DeletionRequest = {
   readonly volume: string;
   readonly clusterId: string;
-  /** A task had it there. Otherwise it is deleted only if this cluster's davit made it. */
+  /** True if a task has used the volume on this host. Otherwise it is deleted only if this cluster created it. */
   readonly wasUsed: boolean;
 };
 
-/** Deletes a volume with its data. False when there is nothing to delete. Rejects with `in_use` while a container has it, or with `unavailable`. */
+/**
+ * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `in_use` if a container uses
+ * it, or with `unavailable`.
+ */
 export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
   const { volume, clusterId, wasUsed } = request;
   const maker = (await listVolumes(shell)).get(volume);

@@ -1,5 +1,6 @@
-// New SSH key pairs: Ed25519 in OpenSSH's formats. Written here (PROTOCOL.key of OpenSSH, RFC 8709): the generator of ssh2 gives a private key
-// that ssh2 itself cannot read once in some four hundred times, and a cluster's key is made once.
+// Generates Ed25519 SSH key pairs in OpenSSH's formats (OpenSSH's PROTOCOL.key, RFC 8709). ssh2's generator is not
+// used, because about one in 400 of its private keys is unreadable by ssh2 itself, and a cluster's key is generated
+// only once.
 
 import { generateKeyPairSync, randomBytes } from "node:crypto";
 
@@ -12,7 +13,7 @@ export type SshKeyPair = {
 
 const TYPE = "ssh-ed25519";
 const LINE_LENGTH = 70;
-/** Of an unencrypted key: its private part is padded to a multiple of it. */
+/** The private section of an unencrypted key is padded to a multiple of this size. */
 const BLOCK_BYTES = 8;
 
 export function createKeyPair(comment: string): SshKeyPair {
@@ -25,7 +26,7 @@ export function createKeyPair(comment: string): SshKeyPair {
   };
 }
 
-/** PEM text of an Ed25519 key in OpenSSH's format, not encrypted; both parts are 32 bytes. */
+/** Encodes an Ed25519 key as unencrypted PEM text in OpenSSH's format. `publicBytes` and `seed` are 32 bytes each. */
 export function renderPrivateKey(publicBytes: Uint8Array, seed: Uint8Array, comment: string): string {
   const publicBlob = publicBlobOf(publicBytes);
   const check = randomBytes(4);
@@ -56,7 +57,7 @@ function publicBlobOf(publicBytes: Uint8Array): Buffer {
   return Buffer.concat([field(TYPE), field(publicBytes)]);
 }
 
-/** A string as SSH writes it: its length in four bytes, then itself. */
+/** Encodes an SSH string: a four-byte length, then the bytes. */
 function field(value: string | Uint8Array): Buffer {
   const bytes = Buffer.from(value);
   return Buffer.concat([number(bytes.length), bytes]);

@@ -1,5 +1,6 @@
-// The coordinator's ways to its nodes: a control connection for each session, one bulk connection for everything else, and streams through
-// another node when the direct way is silent. All with the cluster's key, as the user davit, with pinned host keys.
+// Manages the coordinator's SSH connections to its nodes: one control connection per session, and one bulk connection
+// for everything else. Both can be tunnelled through another node if a node does not respond directly. All use the
+// cluster's key, the user `davit` and pinned host keys.
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -20,13 +21,13 @@ import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
 
-/** What reaching a node takes. A Node record is one. */
+/** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
 
-/** A lease is 6 s: a host that is down must be known in time for an indirect probe. */
+/** A lease lasts 6 s, so a failed connection must be detected early enough to leave time for an indirect probe. */
 const CONNECT_TIMEOUT_MS = 3_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** A stream to a socket of a host that answers takes one round trip. */
+/** Opening a socket stream on a responsive host takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
 type Link = { readonly address: string; readonly opening: Promise<Connection> };
@@ -37,7 +38,7 @@ export type NodeLinksInput = {
   readonly handshakeLimits: HandshakeLimits;
 };
 
-/** Opens and keeps connections to nodes. It does not reconnect by itself: who wants a stream asks again, at its own pace. */
+/** Opens and caches connections to nodes. It does not reconnect automatically: callers retry with their own backoff. */
 export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
   readonly #bulk = new Map<string, Link>();
@@ -48,7 +49,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     this.#input = input;
   }
 
-  /** Opens a connection of its own for the stream; both end together. */
+  /** Opens a control stream on a dedicated connection. Closing one closes the other. */
   async control(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
     const connection = await this.#open(target, CONTROL_KEEP_ALIVE, via);
     try {
@@ -62,24 +63,30 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     }
   }
 
-  /** A stream to the agent's HTTP socket, over the node's bulk connection, which is opened if there is none. For `createConnection` of node:http. */
+  /**
+   * Opens a stream to the agent's HTTP socket over the node's bulk connection, connecting first if needed. Suitable as
+   * `createConnection` for node:http.
+   */
   async bulkDial(target: NodeTarget): Promise<Duplex> {
     const connection = await this.#bulkConnection(target);
     return await this.#dial(connection, BULK_SOCKET, target);
   }
 
-  /** A shell as the user davit, over the bulk connection: the key allows few commands, such as the removal. */
+  /**
+   * Returns a shell of the user `davit` on the bulk connection. The cluster's key allows only a few commands, such as
+   * uninstalling.
+   */
   async shell(target: NodeTarget): Promise<HostShell> {
     return new SshHostShell(await this.#bulkConnection(target), { rootAccess: "is-root" });
   }
 
-  /** Ends the connections of a node that was removed. */
+  /** Closes the connections to a removed node. */
   forget(id: string): void {
     this.#control.get(id)?.close();
     this.#drop(id);
   }
 
-  /** Ends all connections; none is opened after it. */
+  /** Closes all connections and prevents new ones. */
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#control.values()) connection.close();
@@ -115,7 +122,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return await opening;
   }
 
-  /** While the session with a node goes through another one, the direct way is not worth its timeout. */
+  /**
+   * If the node's control connection is tunnelled through another node, uses the same tunnel, because a direct attempt
+   * would only time out.
+   */
   async #openBulk(target: NodeTarget): Promise<Connection> {
     const through = this.#control.get(target.id)?.through;
     return await this.#connect(target, BULK_KEEP_ALIVE, through);
@@ -131,7 +141,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     if (this.#isClosed)
       throw new DavitError("unavailable", `cannot connect to ${target.name}: the coordinator is stopping`);
     const credentials = { identities: [this.#input.privateKey] };
-    // through another node its own way is taken, not the way that the coordinator would go
+    // A tunnel through another node connects to the target directly, without the coordinator's jump hosts.
     const jump = through === undefined ? target.jump : [];
     const hops = jump.map((hop): Hop => ({
       target: hop,

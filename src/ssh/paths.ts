@@ -1,4 +1,4 @@
-// Where davit's things are on a node: shared by the steps that put them there and by the removal. Data only.
+// Defines the paths and names of davit's installation on a node. The bootstrap steps and the removal script share them.
 
 export const AGENT_BINARY = "/usr/local/lib/davit/davit";
 export const AGENT_DIR = "/usr/local/lib/davit";
@@ -12,7 +12,9 @@ export const USER_HOME = "/var/lib/davit-ssh";
 export const USER = "davit";
 export const UNIT = "davit-agent.service";
 export const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
-/** What systemd adds to each login session: a name that ends with a dash is for all that begin with it. */
+/**
+ * A systemd drop-in for every login session. A unit name that ends with a dash applies to all units with that prefix.
+ */
 export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
 export const BULK_SOCKET = "/run/davit/agent.sock";

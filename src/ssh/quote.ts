@@ -1,26 +1,26 @@
-// Quoting for a remote POSIX shell: the only place where an argv becomes a command line. Pure.
+// Quotes commands for a remote POSIX shell. This is the only place that turns an argv into a command line.
 
 import { assertNever } from "../core/model/invariant.ts";
 
 const PLAIN = /^[A-Za-z0-9_@%+=:,./-]+$/;
 
-/** How root is reached: by being it, through sudo without a password, or through sudo with one (given on standard input). */
+/** How to get root access: logged in as root, sudo without a password, or sudo with a password on standard input. */
 export type RootAccess = "is-root" | "sudo" | "sudo-password";
 
-/** One word for a POSIX shell, whatever characters it has (but NUL, which no argv can carry). */
+/** Quotes one word for a POSIX shell. Handles every character except NUL, which an argv cannot contain. */
 export function quoteWord(word: string): string {
   return PLAIN.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;
 }
 
-/** A command line that a POSIX shell splits into exactly this argv. */
+/** Returns a command line that a POSIX shell splits into exactly this argv. */
 export function quoteArgv(argv: readonly string[]): string {
   return argv.map(quoteWord).join(" ");
 }
 
 /**
- * The argv that runs `argv` as root. `-k` makes sudo ignore a remembered password, so that it reads one from standard input
- * exactly when `access` says so: otherwise the command itself would read the password as its input. sudo speaks the language of the user's own
- * session, and its words are read (root-access.ts): hence LC_ALL.
+ * Returns the argv that runs `argv` as root. `-k` makes sudo ignore cached credentials, so that it always consumes a
+ * password that is sent. Otherwise the command would read the password as its input. LC_ALL=C keeps sudo's messages in
+ * English, because root-access.ts parses them.
  */
 export function rootArgv(access: RootAccess, argv: readonly string[]): readonly string[] {
   switch (access) {

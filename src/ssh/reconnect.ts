@@ -1,13 +1,14 @@
-// How long to wait before the next try to reach a node. Pure.
+// Computes the backoff between attempts to reconnect to a node.
 
-/** Tries that fall within one lease (6 s): quick, so that a short cut loses nothing. */
+/** The attempts that fit into one lease (6 s). They follow each other quickly, so that a brief outage has no effect. */
 const QUICK_ATTEMPTS = 8;
 const QUICK_MAX_MS = 1_000;
 const SLOW_MAX_MS = 15_000;
 
 /**
- * Milliseconds until try number `attempt` (0: the first after a loss, at once). Quick tries wait at most 1 s, later ones up to 15 s.
- * `fraction` (0 ≤ x < 1) spreads nodes apart: a wait is between half and all of its length.
+ * Returns the delay before attempt number `attempt`. Attempt 0 has no delay, quick attempts wait at most 1 s, and later
+ * ones at most 15 s. `jitter` (0 ≤ x < 1) scales the delay to between 50% and 100%, so that nodes do not all reconnect
+ * at once.
  */
 export function nextReconnectMs(attempt: number, fraction: number): number {
   if (attempt <= 0) return 0;

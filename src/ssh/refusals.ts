@@ -1,8 +1,11 @@
-// Which of the failures to log in are final for a host that davit knows: trying again would change nothing.
+// Identifies the login failures on a known host that are permanent, so that a retry cannot help.
 
 import { DavitError, type ErrorKind } from "../core/model/errors.ts";
 
-/** `no-access`: it is the host, and it lets this key in no more. `other-host`: what answers there has another host key. */
+/**
+ * `no-access`: the right host no longer accepts the key. `other-host`: the host at this address has a different host
+ * key.
+ */
 export type FinalRefusal = "no-access" | "other-host";
 
 const FINAL: Partial<Readonly<Record<ErrorKind, FinalRefusal>>> = {

@@ -1,39 +1,48 @@
-// What backs up and restores the data of volumes on hosts: restic, and the engine's own command line. Passwords and keys come on the standard input,
-// so that no list of processes shows them. What follows there, and the output, is the connection to a repository on another host. Each script may
-// be killed at any point and run again. Argument lists; runs nothing.
+// Builds the commands that back up and restore volumes on a host, using restic and the Docker CLI. Passwords and keys
+// are sent on standard input, so that they never appear in a process list. The rest of standard input, and standard
+// output, can carry the connection to a repository on another host. Each script can be killed at any point and run
+// again.
 
 import { SSH_KEY_VARIABLE } from "../core/model/volume-backup.ts";
 import { RUNTIME_DIR, STATE_DIR } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { CHECKED, volumeScript } from "./volume-scripts.ts";
 
-/** How restic reaches a repository from a host. */
+/** The settings with which restic on a host accesses a repository. */
 export type ResticPlace = {
-  /** The volume's id: what a run leaves on the host has its name. */
+  /** The volume's ID. It names the working files that a run leaves on the host. */
   readonly volumeId: string;
-  /** As restic's --repo takes it. */
+  /** The value for restic's --repo option. */
   readonly repository: string;
-  /** A program that speaks SFTP with the repository's host; empty where none is needed. */
+  /** The command that opens an SFTP connection to the repository's host. Empty if none is needed. */
   readonly connect: string;
-  /** By this name restic's locks are known. No other host has it, whatever hosts call themselves. */
+  /** The host name that restic records in its locks. It is unique, even if hosts share a real host name. */
   readonly lockName: string;
-  /** The host's name in snapshots. It stays when the volume moves, so that the next backup sends only what changed. */
+  /**
+   * The host name in snapshots. It does not change when the volume moves, so that the next backup is still incremental.
+   */
   readonly label: string;
-  /** A file of the host for what the script finds out. */
+  /** The path of the file on the host to which the script writes its result. */
   readonly result: string;
 };
 
-/** A directory of the host that is kept between runs. */
+/** Returns the volume's working directory on the host, which is kept between runs. */
 function workOf(volumeId: string): string {
   return `${STATE_DIR}/backups/${volumeId}`;
 }
 
-/** Where a script leaves what it finds out. Another one may run as soon as it has ended, and has another number. */
+/**
+ * Returns the path of a script's result file. Each call has its own number, because the next script can start as soon
+ * as this one has ended.
+ */
 export function resultFile(volumeId: string, call: number): string {
   return `${workOf(volumeId)}/result-${call}`;
 }
 
-/** Speaks SFTP over the script's own input and output. A second connection waits until the first has ended, so that it loses nothing of its own. */
+/**
+ * Returns a command that tunnels SFTP through the script's own standard input and output. A second connection waits
+ * until the first has ended, so that the first cannot consume its data.
+ */
 export function connectThroughScript(volumeId: string): string {
   return `flock ${workOf(volumeId)}/connection sh -c 'cat <&3 & reader=$!; cat >&4; kill $reader'`;
 }
@@ -44,7 +53,10 @@ export type SftpServer = {
   readonly port?: number | undefined;
 };
 
-/** Speaks SFTP with a server. Its host key is accepted at the first connection, and no other afterwards. */
+/**
+ * Returns a command that connects to an SFTP server. The server's host key is trusted on first use and must match from
+ * then on.
+ */
 export function connectToServer(volumeId: string, { host, user = "root", port = 22 }: SftpServer): string {
   const options = ["IdentitiesOnly=yes", "BatchMode=yes", "StrictHostKeyChecking=accept-new", "ServerAliveInterval=30"];
   const known = `UserKnownHostsFile=${STATE_DIR}/backups/known_hosts`;
@@ -52,12 +64,15 @@ export function connectToServer(volumeId: string, { host, user = "root", port = 
   return `ssh -F none -i ${keyFile(volumeId)} ${flags} -p ${port} -l ${user} ${host} -s sftp`;
 }
 
-/** In memory, and only while restic runs. */
+/** The file is on tmpfs and exists only while restic runs. */
 function keyFile(volumeId: string): string {
   return `${RUNTIME_DIR}/backup-${volumeId}.key`;
 }
 
-/** `run`: restic on the repository. `tell`: ends the script with what restic said last. */
+/**
+ * The preamble of every restic script. `run` runs restic on the repository. `tell` prints restic's last error lines and
+ * exits with a failure.
+ */
 const RESTIC = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
 exec 3<&0 4>&1 </dev/null >&2
 work=$1 key=$2 repository=$3 connect=$4 lock_name=$5 label=$6 result=$7
@@ -101,9 +116,11 @@ function resticScript(place: ResticPlace, text: string, ...words: readonly strin
   return volumeScript(`${RESTIC}\n${text}`, ...first, ...words);
 }
 
-/** Commands in a container that has the volume, around the copying. */
+/** Commands that run before and after the backup, in a container that mounts the volume. */
 export type ContainerCommands = {
-  /** Full name of the service whose container it is; absent: any that has the volume. */
+  /**
+   * The full name of the service whose container runs the commands. If absent, any container with the volume is used.
+   */
   readonly service?: string | undefined;
   readonly before?: readonly string[] | undefined;
   readonly after?: readonly string[] | undefined;
@@ -111,13 +128,13 @@ export type ContainerCommands = {
 
 export type BackupOptions = ContainerCommands & {
   readonly volume: string;
-  /** Makes the repository in this format unless it is there. Absent: it must be there. */
+  /** If set, a missing repository is created with this format version. If absent, the repository must exist. */
   readonly newFormat?: number | undefined;
 };
 
 /**
- * The command after the backup belongs to a unit of systemd, which runs it as soon as this script is over, whatever ended it. So a database is not
- * left waiting.
+ * Runs the `before` command and schedules the `after` command. A systemd unit runs `after` as soon as this script ends,
+ * even if it is killed, so that a database is never left in backup mode.
  */
 const AROUND = `unit=davit-backup-\${work##*/}
 systemctl stop "$unit" 2>/dev/null || true
@@ -131,7 +148,10 @@ if [ -n "$container" ] && [ -n "$before" ]; then
   eval "docker exec $container $before" >"$work/said" 2>&1 || { echo "the command before the backup failed: $(tail -n 2 "$work/said")" >&2; exit 1; }
 fi`;
 
-/** Backs up a volume. The result has a line with restic's exit code and the start in seconds, a line with its summary, and then its errors. */
+/**
+ * Backs up a volume. The result file has one line with restic's exit code and the start time in seconds, one line with
+ * restic's summary, and then its errors.
+ */
 export function backupArgv(place: ResticPlace, options: BackupOptions): readonly string[] {
   const { volume, newFormat, service = "", before = [], after = [] } = options;
   return resticScript(
@@ -163,19 +183,25 @@ mv "$result.new" "$result"`,
   );
 }
 
-/** Reads paths from restic's errors. Prints a line for each: its times of birth and change, or an error. */
+/**
+ * Reads paths, taken from restic's errors, from standard input. Prints one line for each: its creation time and ctime,
+ * or an error.
+ */
 export function fileTimesArgv(volume: string): readonly string[] {
   return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
 }
 
-/** The tag of a snapshot that lacks files which could not be read. */
+/** The tag of a snapshot from which unreadable files are missing. */
 export const INCOMPLETE = "davit-incomplete";
 
 export function markIncompleteArgv(place: ResticPlace, snapshot: string): readonly string[] {
   return resticScript(place, `run tag --add ${INCOMPLETE} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
 }
 
-/** Removes old backups. `keep`: options of restic's "forget". Incomplete snapshots are counted apart, so that they push out no complete one. */
+/**
+ * Removes old snapshots. `keep` holds the options for `restic forget`. Incomplete snapshots are grouped separately, so
+ * that they never displace a complete one.
+ */
 export function forgetBackupsArgv(place: ResticPlace, keep: readonly string[]): readonly string[] {
   return resticScript(
     place,
@@ -194,17 +220,17 @@ export function snapshotsArgv(place: ResticPlace): readonly string[] {
   return resticScript(place, `run snapshots --json --host "$label" >"$result.new" || tell\nmv "$result.new" "$result"`);
 }
 
-/** Ends the script unless the disk has room for the data that a volume has now. */
+/** Fails the script unless the disk has enough free space for the volume's current data. */
 const CHECK_ROOM = `room=$(df --output=avail -B1 "$path" | tail -n 1)
 if [ "$needed" -ge "$room" ]; then echo "the disk has room for $((room / 1048576)) MiB, and the data needs $((needed / 1048576)) MiB" >&2; exit 1; fi`;
 
 export type RestoreOptions = {
-  /** The engine's volume that the data is collected in. What an earlier try left there is deleted. */
+  /** The Docker volume to restore into. Data from an earlier attempt is deleted first. */
   readonly into: string;
   readonly clusterId: string;
-  /** Id of a snapshot, or "latest". */
+  /** A snapshot ID, or "latest". */
   readonly snapshot: string;
-  /** Bytes that the data takes up, as far as that is known. */
+  /** The size of the data in bytes, as far as it is known. */
   readonly bytes: number;
 };
 
@@ -215,7 +241,9 @@ path=$(open "$into" "$cluster")
 ${CHECK_ROOM}
 run restore "$snapshot" ${options} --host "$label" --target "\${path%/*}" >/dev/null || tell`;
 
-/** Unpacks a backup beside its volume. What is not whole does not stay: it may have filled the disk. */
+/**
+ * Restores a snapshot into a separate volume. An incomplete restore is deleted, because it may have filled the disk.
+ */
 export function restoreArgv(
   place: ResticPlace,
   { into, clusterId, snapshot, bytes }: RestoreOptions,
@@ -233,7 +261,10 @@ sync -f "$path"
   );
 }
 
-/** Both take tests of find. They print "CHECKSUM  ./PATH" and "TYPE SIZE ./PATH". */
+/**
+ * Defines `sums`, which prints "CHECKSUM  ./PATH", and `sizes`, which prints "TYPE SIZE ./PATH". Both accept `find`
+ * tests as arguments.
+ */
 const RECORDS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
 sizes() { find . -ignore_readdir_race -mindepth 1 ! -type s "$@" \\( -type d -printf 'd - %p\\0' -o -printf '%y %s %p\\0' \\); }`;
 
@@ -243,7 +274,10 @@ export type TrialOptions = RestoreOptions & {
   readonly unchangedSinceMs: number;
 };
 
-/** Unpacks a backup, lists it and its volume, and deletes it. The result has a record "FILES BYTES", and then the lists for `differencesOf`. */
+/**
+ * Restores a snapshot temporarily, lists its files and those of the volume, and deletes the restored data. The result
+ * file has a record "FILES BYTES", followed by the lists from which the coordinator computes the differences.
+ */
 export function verifyBackupArgv(place: ResticPlace, options: TrialOptions): readonly string[] {
   const { into, clusterId, snapshot, bytes, volume, unchangedSinceMs } = options;
   return resticScript(
@@ -273,7 +307,7 @@ rm "$work"/{restored,sums,sizes,unchanged}`,
   );
 }
 
-/** Speaks SFTP as the server of a repository on this host. */
+/** Runs an SFTP server on standard input and output, for a repository on this host. */
 export function sftpServerArgv(): readonly string[] {
   const places = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
   const text = `for folder in ${places.join(" ")}; do if [ -x "$folder/sftp-server" ]; then exec "$folder/sftp-server" -u 077; fi; done

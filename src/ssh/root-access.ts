@@ -1,4 +1,4 @@
-// Finds out how root is reached on a host, before anything needs it.
+// Determines how to get root access on a host: by direct login, or through sudo with or without a password.
 
 import { DavitError } from "../core/model/errors.ts";
 import { lastLine, SshHostShell } from "./host-shell.ts";
@@ -9,19 +9,19 @@ export type RootAccessFound =
   | { readonly access: RootAccess }
   | { readonly access?: undefined; readonly problem: DavitError };
 
-/** First match wins. The texts are those of sudo and of sudo-rs (Ubuntu 25.10 and later), in English. */
+/** The first match wins. These are the English messages of sudo and of sudo-rs (Ubuntu 25.10 and later). */
 const ANSWERS = [
   { text: /not in the sudoers|not allowed|may not run|can't do that/i, answer: "refused" },
   { text: /incorrect|try again|no password/i, answer: "wrong-password" },
   { text: /password is required|authentication is required/i, answer: "password-needed" },
 ] as const;
 
-/** What sudo means by its words; what it says of anything else is a refusal. */
+/** Classifies sudo's error output. An unrecognised message counts as `refused`. */
 export function sudoAnswer(said: string): (typeof ANSWERS)[number]["answer"] {
   return ANSWERS.find(({ text }) => text.test(said))?.answer ?? "refused";
 }
 
-/** Tries: being root, sudo without a password, sudo with the given one. */
+/** Tries in this order: the user is root, sudo without a password, sudo with the given password. */
 export async function findRootAccess(
   connection: Connection,
   sudoPassword: string | undefined,

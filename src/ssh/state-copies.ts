@@ -1,4 +1,5 @@
-// Writes copies of the coordinator's state to a node and reads the newest one back, with commands that run there as root.
+// Writes encrypted backups of the coordinator's state to a node and reads the newest one back. The commands run on the
+// node as root.
 
 import { DavitError } from "../core/model/errors.ts";
 import { KEPT_COPIES, STATE_COPIES } from "../core/model/state-copy.ts";
@@ -7,11 +8,14 @@ import { lastLine } from "./host-shell.ts";
 import { STATE_DIR } from "./paths.ts";
 
 const FOLDER = `${STATE_DIR}/${STATE_COPIES}`;
-/** A copy is written only if so much stays free: a full disk stops everything else on the node. */
+/** A backup is written only if this much space remains free, because a full disk breaks everything else on the node. */
 const LEFT_FREE_KB = 200 * 1024;
 const TIMEOUT_MS = 120_000;
 
-/** Writes standard input to "$1", which has "$2" bytes. Deletes older copies afterwards, and what an interrupted run left. */
+/**
+ * Writes standard input to the file "$1" and checks that it has "$2" bytes. Also deletes older backups and partial
+ * files from interrupted runs.
+ */
 const KEEP_SCRIPT = `set -eu
 umask 077
 mkdir -p ${FOLDER}
@@ -26,7 +30,7 @@ sync "$1.part"
 mv -f "$1.part" "$1"
 ls | grep '^state-.*\\.davit$' | sort -r | tail -n +${KEPT_COPIES + 1} | while read -r old; do rm -f "$old"; done`;
 
-/** Rejects with `unavailable` if the node does not take it. */
+/** Rejects with `unavailable` if the backup cannot be written. */
 export async function keepStateCopy(shell: HostCommands, name: string, bytes: Uint8Array): Promise<void> {
   const argv = ["sh", "-c", KEEP_SCRIPT, "davit-copy", name, String(bytes.length)];
   const { exitCode, stderr } = await shell.exec(argv, { root: true, stdin: bytes, timeoutMs: TIMEOUT_MS });
@@ -39,9 +43,9 @@ newest=$(ls | grep '^state-.*\\.davit$' | sort | tail -n 1)
 [ -n "$newest" ] || exit 3
 base64 "$newest"`;
 
-/** The newest copy. Rejects with `not_found` if there is none. */
+/** Returns the newest state backup. Rejects with `not_found` if there is none. */
 export async function readStateCopy(shell: HostCommands): Promise<Uint8Array> {
-  // the result itself is limited, its parts are not
+  // The result's `stdout` is capped, so the output is collected through `onOutput`.
   const parts: string[] = [];
   const { exitCode, stderr } = await shell.exec(["sh", "-c", READ_SCRIPT], {
     root: true,

@@ -1,4 +1,5 @@
-// A shell on a host as the user who types: keys, hops and known hosts from their own SSH files. An unknown host key is refused.
+// Opens a shell on a host as the CLI's user, with the keys, jump hosts and known hosts from their own SSH files.
+// Unknown host keys are rejected.
 
 import type { HostShell } from "../ports/host-shell.ts";
 import type { Connection } from "./connection.ts";
@@ -9,12 +10,15 @@ import { connectAsUser, openRootShell } from "./bootstrap/user-connection.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Connects to "[user@]host[:port]". Rejects with `ssh_failed` in words. */
+/** Connects to "[user@]host[:port]". Rejects with `ssh_failed`. */
 export async function openUserShell(target: string, environment: Environment): Promise<HostShell> {
   return new SshHostShell(await connectTo(target, environment), { rootAccess: "is-root" });
 }
 
-/** The same, with a way to root: as root, or through sudo. Rejects with `preflight_failed` when there is none. */
+/**
+ * Like `openUserShell`, but with root access, directly or through sudo. Rejects with `preflight_failed` if neither
+ * works.
+ */
 export async function openUserRootShell(
   target: string,
   environment: Environment,

@@ -1,14 +1,19 @@
-// What copies the data of volumes on hosts: GNU tar, find and the engine's own command line. New data is unpacked into a volume of its own and
-// takes its place at the end, by renaming. Each script may be killed at any point and run again. Argument lists; runs nothing.
+// Builds the commands that copy volume data between hosts, using GNU tar, find and the Docker CLI. New data is unpacked
+// into a separate incoming volume, and a rename puts it in place at the end. Each script can be killed at any point and
+// run again.
 
 import type { VolumeId } from "../core/model/ids.ts";
 
-/** The engine's volume that new data of a volume is collected in. */
+/** Returns the name of the incoming volume: the Docker volume that collects a volume's new data. */
 export function incomingName(id: VolumeId): string {
   return `davit-incoming-${id}`;
 }
 
-/** `place`: the directory of a volume; `open`: of an incoming one, which is made if there is none. Of extended attributes those are copied that programs set, and not those of the host's own policies. */
+/**
+ * The preamble of every script. `place` prints a volume's directory. `open` does the same for an incoming volume, and
+ * creates it if needed. `extras` makes tar copy the extended attributes that programs set, but not those of the host's
+ * security policies.
+ */
 const COMMON = `set -euo pipefail
 export LC_ALL=C
 place() { docker volume inspect --format '{{.Mountpoint}}' "$1"; }
@@ -16,15 +21,17 @@ open() { place "$1" 2>/dev/null | grep . || { docker volume create --label "davi
 extras="--numeric-owner --acls --xattrs --xattrs-include=user.* --xattrs-include=trusted.* --xattrs-include=security.capability --xattrs-include=security.NTACL"
 set -f`;
 
-/** What runs a script of bash, in which `place` and `open` are there, with words as $1, $2 … */
+/** Returns the argv that runs a bash script after the preamble, with `args` as $1, $2 and so on. */
 export function volumeScript(text: string, ...words: readonly string[]): readonly string[] {
-  // its input is a socket: without this option bash takes that for a login and runs the user's .bashrc
+  // Standard input is a socket. Without --norc, bash would take that for a remote login and run the user's .bashrc.
   return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-volume", ...words];
 }
 
-/** Ends of messages that are no fault: the file system has no extended attributes. */
+/** Matches the end of the harmless message that a file system does not support extended attributes. */
 const UNSUPPORTED = "xattr(at)?: Operation not supported";
-/** Ends of messages of tar, find and b2sum about a file that vanished or changed while it was read. */
+/**
+ * Matches the ends of the messages that tar, find and b2sum print if a file is deleted or changed while they read it.
+ */
 const CHANGED = [
   "No such file or directory",
   "Not a directory",
@@ -38,8 +45,9 @@ const CHANGED = [
 ].join("|");
 
 /**
- * `checked LOG COMMAND…` runs a command that reads the files of a volume, and ends the script if it reports a fault. Exit codes do not tell a read
- * error from a vanished file, so the messages decide. With `last=yes` a vanished or changed file is a fault, too. Faults are written to LOG at once.
+ * Defines `checked LOG COMMAND…`, which runs a command that reads a volume's files and fails the script if it reports
+ * an error. The messages decide, because exit codes do not distinguish a read error from a deleted file. With
+ * `last=yes`, a deleted or changed file is an error too. Errors are written to LOG immediately.
  */
 export const CHECKED = `checked() {
   local log=$1 allowed='${UNSUPPORTED}' faults code=0
@@ -52,7 +60,10 @@ export const CHECKED = `checked() {
 }
 `;
 
-/** `pack`: tar -c. It writes names into ACLs in spite of --numeric-owner, and other hosts have other numbers for them. So it sees no names. */
+/**
+ * Defines `pack`, which runs `tar -c` with /etc/passwd and /etc/group hidden. Otherwise tar writes user names into ACLs
+ * despite --numeric-owner, and other hosts map these names to other IDs.
+ */
 const PACK = `${CHECKED}pack() {
   set -- tar -c $extras --ignore-failed-read --warning=no-file-ignored "$@"
   unshare --mount true 2>/dev/null || { "$@"; return; }
@@ -60,7 +71,10 @@ const PACK = `${CHECKED}pack() {
 }
 `;
 
-/** Writes a volume as a tar archive. Files that change meanwhile are in it as they were when they were read. */
+/**
+ * Writes a volume to standard output as a tar archive. A file that changes meanwhile is archived as it was when it was
+ * read.
+ */
 export function exportArgv(volume: string): readonly string[] {
   return volumeScript(
     `${PACK}
@@ -71,8 +85,9 @@ checked /dev/null pack --pax-option=delete=atime,delete=ctime,delete=mtime -C "$
 }
 
 /**
- * Unpacks a tar archive into an incoming volume. What an earlier try left there is deleted. The folder gets the owner and mode of the volume's,
- * unless the archive has an entry for it. Prints the number of files that the volume has now.
+ * Unpacks a tar archive into an incoming volume, after deleting any data from an earlier attempt. The root folder gets
+ * the owner and mode of the existing volume, unless the archive has an entry for it. Prints the number of files in the
+ * existing volume.
  */
 export function receiveArgv(incoming: string, clusterId: string, volume: string): readonly string[] {
   return volumeScript(
@@ -89,8 +104,9 @@ sync -f "$path"
 }
 
 /**
- * What is in a directory, one record for each file: type, mode, owner, group, links, size, time, name. The time has no fractions of a second, which
- * not every file system keeps, and directories have none at all. Sockets belong to programs that run.
+ * Defines `list`, which prints one record per file: type, mode, owner, group, link count, size, mtime and name. The
+ * mtime is cut to whole seconds, because not every file system stores fractions, and is omitted for directories.
+ * Sockets are skipped, because they belong to running programs.
  */
 export const LIST = `list() {
   find . -ignore_readdir_race ! -type s \\( -type d -printf '%y %m %U %G - - - %p\\0' -o -printf '%y %m %U %G %n %s %T@ %p\\0' \\) |
@@ -98,7 +114,7 @@ export const LIST = `list() {
 }
 `;
 
-/** Lists what has arrived so far. */
+/** Lists the files that the incoming volume has received so far. */
 export function listArgv(incoming: string, clusterId: string): readonly string[] {
   return volumeScript(
     `${LIST}
@@ -112,9 +128,9 @@ list`,
 
 export type Pass = {
   readonly volume: string;
-  /** A directory of the host for lists, which is kept between passes. */
+  /** A working directory on the host for file lists. It is kept between passes. */
   readonly work: string;
-  /** The services have stopped: nothing may change any more, and every fault counts. */
+  /** True for the final pass, after the services have stopped. No file may change then, so every error is fatal. */
   readonly isLast: boolean;
 };
 
@@ -122,7 +138,10 @@ function passWords({ volume, work, isLast }: Pass): readonly string[] {
   return [volume, work, isLast ? "yes" : "no"];
 }
 
-/** Compares the list of what is there with what is here. Notes what is to be sent, and writes the names that must go there. */
+/**
+ * Compares the target's file list (`there`) with the source's (`here`). Records the files to send, and prints the names
+ * to delete on the target.
+ */
 export const DIFFER = `${CHECKED}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
 if [ -s "$work/faults" ]; then cp "$work/send" "$work/suspect"; rm "$work/faults"; fi
@@ -140,8 +159,8 @@ for side in there here; do cut -z -d' ' -f1,8- "$work/$side" | sort -z >"$work/$
 comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
 
 /**
- * Reads the list of what has arrived, notes what is to be sent, and writes the names that must go there. Sent is what differs, and all that
- * changed since the last pass began: a file's size and time may be the same as before.
+ * Reads the target's file list, records the files to send, and prints the names to delete on the target. It selects the
+ * files that differ and all that changed since the last pass began, because a changed file can keep its size and mtime.
  */
 export function compareArgv(pass: Pass): readonly string[] {
   return volumeScript(
@@ -163,12 +182,12 @@ ${DIFFER}`,
   );
 }
 
-/** Deletes the files that it reads the names of. */
+/** Deletes the files whose names it reads from standard input. */
 export function removeArgv(incoming: string, clusterId: string): readonly string[] {
   return volumeScript('path=$(open "$1" "$2"); cd "$path"; xargs -0 -r rm -rf --', incoming, clusterId);
 }
 
-/** Writes what the last comparison found as a tar archive. */
+/** Writes the files that the last comparison selected to standard output, as a tar archive. */
 export function sendArgv(pass: Pass): readonly string[] {
   return volumeScript(
     `${PACK}
@@ -180,23 +199,23 @@ checked "$work/faults" pack --sparse --format=posix --pax-option=delete=atime,de
   );
 }
 
-/** Unpacks what arrives over what is there. */
+/** Unpacks a tar archive from standard input over the incoming volume's files. */
 export function unpackArgv(incoming: string): readonly string[] {
   return volumeScript('path=$(place "$1"); tar -x -p $extras -C "$path"; sync -f "$path"', incoming);
 }
 
-/** The pass has arrived: the next one sends what changed since this one began. */
+/** Records that a pass is complete. The next pass sends the files that changed since this one began. */
 export function arrivedArgv(work: string): readonly string[] {
   return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', work);
 }
 
-/** Fails unless both lists are the same. */
+/** Fails unless the source's and the target's file lists are identical. */
 export const SAME = `if ! cmp -s "$work/there" "$work/here"; then
   echo "the copy differs from the volume:" $(comm -z -3 "$work/there" "$work/here" | tr '\\0\\n' '\\n?' | cut -d' ' -f8- | sort -u | head -3) >&2
   exit 1
 fi`;
 
-/** Reads the list of what has arrived, and fails unless it is what the volume has. */
+/** Reads the target's file list, and fails unless it matches the source volume. */
 export function verifyArgv({ volume, work }: Omit<Pass, "isLast">): readonly string[] {
   return volumeScript(
     `${LIST}
@@ -210,7 +229,7 @@ ${SAME}`,
   );
 }
 
-/** Deletes the lists of a move. */
+/** Deletes a move's working directory with its file lists. */
 export function forgetArgv(work: string): readonly string[] {
   return volumeScript('rm -rf "$1"', work);
 }
@@ -218,25 +237,28 @@ export function forgetArgv(work: string): readonly string[] {
 export type Placing = {
   readonly incoming: string;
   readonly volume: string;
-  /** By it a second run knows that the first one was through. */
+  /** Lets a retry detect that an earlier run has already completed. */
   readonly transferId: string;
-  /** The node may have data of the volume already. Otherwise what is found under its name is somebody else's. */
+  /**
+   * True if existing data of the volume on this node may be overwritten. Otherwise, such data is treated as unrelated
+   * and the script fails.
+   */
   readonly replaces: boolean;
-  /** Labels of the volume, if it has to be made. */
+  /** The labels for the volume, if it has to be created. */
   readonly labels: Readonly<Record<string, string>>;
-  /** Without incoming data nothing is new. */
+  /** If true, a missing incoming volume means that there is nothing to do. */
   readonly isOptional?: boolean;
   /** A new volume that takes the replaced data, unless there is none. Absent: that data is deleted. */
   readonly keepAs?: string | undefined;
 };
 
-/** A file beside the data of a copy: when the volume was as the copy is, and on which node. */
+/** The name of a file next to a replica's data. It records the time of the last sync and the source node. */
 export const SINCE = "davit-since";
 
-/** A file beside the data of a volume, with the id of the transfer that put the data there. */
+/** The name of a file next to a volume's data. It holds the ID of the transfer that delivered the data. */
 export const TRANSFER_MARK = "davit-transfer";
 
-/** What the script says when there is nothing to put in place. */
+/** The script's error message if the incoming data is missing. */
 export const DATA_GONE = "the new data is not there any more";
 
 /** Puts incoming data in the place of a volume. Until the last renaming the old data is there. Prints the path of `keepAs` if it exists. */
@@ -290,7 +312,7 @@ docker volume rm "$incoming" >/dev/null 2>&1 || true
   );
 }
 
-/** Deletes incoming data that nobody waits for any more. */
+/** Deletes an incoming volume that is no longer needed. */
 export function discardArgv(incoming: string): readonly string[] {
   return volumeScript('docker volume rm "$1" >/dev/null 2>&1 || true', incoming);
 }

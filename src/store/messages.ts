@@ -1,4 +1,5 @@
-// What goes between the Store port and its Worker. Every request gets one reply with its id.
+// Defines the messages between the Store (open.ts) and the worker thread that owns the database. Every request gets
+// exactly one reply with the same id.
 
 import type { ErrorCode } from "../core/model/errors.ts";
 import type { Refusal } from "../core/model/refusals.ts";
@@ -21,7 +22,7 @@ export type StoreCall =
   | { readonly call: "close" };
 export type StoreRequest = StoreCall & { readonly id: number };
 
-/** The whole database as one file, and the last change in it. */
+/** The whole database as one file, and the revision of its last change. */
 export type DatabaseCopy = { readonly bytes: Uint8Array; readonly revision: number };
 
 export type StoreReply =

@@ -1,4 +1,5 @@
-// The schema's steps, embedded in the binary, in order. Forward only: a step that was released is never edited, the next one mends it.
+// Lists the schema migrations in order; they are embedded in the binary. Never edit a released migration: add a new one
+// that corrects it.
 
 import initial from "../../migrations/0001_initial.sql" with { type: "text" };
 import history from "../../migrations/0002_history.sql" with { type: "text" };

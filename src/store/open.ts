@@ -1,4 +1,5 @@
-// The Store port on SQLite: sends each call to a Worker that owns the file and answers in order.
+// Implements the Store interface on SQLite. Each call is sent to a worker thread, which owns the database file and
+// replies in order.
 
 import { mkdirSync } from "node:fs";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
@@ -17,21 +18,32 @@ type LoadedRows = {
   readonly settings: readonly (readonly [string, string])[];
 };
 
-/** What the live connection reported at opening: `synchronous` 2 is FULL. */
+/**
+ * An open database. `pragmas` holds the settings that the connection reported on opening; `synchronous` 2 means FULL.
+ */
 export type OpenedStore = {
   readonly store: Store;
-  /** The database as it is now, in a form that needs no write-ahead log. Changes wait meanwhile: some milliseconds. */
+  /**
+   * Returns a snapshot of the database that needs no write-ahead log. Writes are blocked meanwhile, for a few
+   * milliseconds.
+   */
   readonly copy: () => Promise<DatabaseCopy>;
-  /** Adds starts of coordinators that nodes have obeyed and this database does not know. Gives the newest number. */
+  /**
+   * Adds epochs (coordinator starts) that nodes have accepted but that are missing from this database. Returns the
+   * newest epoch number.
+   */
   readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
   readonly pragmas: { readonly synchronous: number; readonly journalMode: string };
 };
 
-/** Opens (and creates, and migrates) the database in a directory. Rejects with `storage_failed` or `conflict`, in words. */
+/**
+ * Opens the database in a directory, creating and migrating it if needed. Rejects with `storage_failed` or `conflict`
+ * and a message for the user.
+ */
 export async function openStore(input: {
   readonly dataDir: string;
   readonly clock: Pick<Clock, "nowMs">;
-  /** Opens a database whose write-ahead log is missing, without the changes that were in it. */
+  /** Allows opening a database whose write-ahead log is missing. The changes that were in the log are lost. */
   readonly acceptsLoss?: boolean;
 }): Promise<OpenedStore> {
   try {
@@ -58,20 +70,23 @@ export async function openStore(input: {
   }
 }
 
-/** Takes the database of a stopped coordinator back to an earlier schema, for an older davit. Rejects as `openStore`. */
+/**
+ * Downgrades the database of a stopped coordinator to an earlier schema version, for an older davit. Rejects like
+ * `openStore`.
+ */
 export async function takeStoreBack(dataDir: string, toVersion: number): Promise<void> {
   await callOnce({ call: "takeBack", dataDir, toVersion });
 }
 
 /**
- * Puts the database and key in `from` in the place of those of a stopped coordinator, which are kept in the folder `keepIn`. Gives whether anything was kept.
- * After an interruption, call it again.
+ * Replaces the database and key of a stopped coordinator with those in the folder `from`. The old files are kept in the
+ * folder `keepIn`. Returns whether any old files were kept. After an interruption, call it again.
  */
 export async function replaceStoreData(dataDir: string, from: string, keepIn: string): Promise<boolean> {
   return await callOnce<boolean>({ call: "replaceData", dataDir, from, keepIn });
 }
 
-/** For what is done to files that no coordinator has open. */
+/** Runs one call in a temporary worker. Used for operations on a database that no coordinator has open. */
 async function callOnce<Value>(call: StoreCall): Promise<Value> {
   const worker = new StoreWorker();
   try {
@@ -107,7 +122,10 @@ function toLoaded(rows: LoadedRows): Loaded {
   return { state, revision: rows.revision, chain: rows.chain, settings: new Map(rows.settings) };
 }
 
-/** In the compiled binary every module lives beside its root, and the worker is an entry point of its own there. */
+/**
+ * Returns the URL of the worker's script. In the compiled binary, all modules are bundled at the root and the worker is
+ * a separate entry point.
+ */
 function workerUrl(): URL {
   const isCompiled = import.meta.url.startsWith("file:///$bunfs/");
   return new URL(isCompiled ? "./workers/store/main.js" : "../../workers/store/main.ts", import.meta.url);
@@ -150,7 +168,7 @@ class StoreWorker {
     }
   }
 
-  /** What was under way may or may not be on the disk. */
+  /** Rejects all pending calls. Their changes may or may not have reached the disk. */
   #failAll(why: string): void {
     for (const pending of this.#pending.values()) {
       pending.reject(

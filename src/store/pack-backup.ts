@@ -1,11 +1,12 @@
-// Writes a backup: one gzipped tar archive with the database, the key that opens it, and a manifest to check them by.
+// Builds a backup: a gzipped tar archive with the database, the key that decrypts its secrets, and a manifest with
+// their checksums.
 
 import { BACKUP_FORMAT, type BackupManifest, MANIFEST_NAME, type PackedBackup } from "../core/model/backup.ts";
 
-/** Most of a database is JSON, which the quickest level makes five times smaller already. */
+/** The database is mostly JSON, which even the fastest level compresses to a fifth. */
 const COMPRESSION_LEVEL = 1;
 
-/** `files`: by the names that they have in the data directory. */
+/** Builds the archive. `files` is keyed by file name in the data directory. */
 export async function packBackup(
   about: Omit<BackupManifest, "format" | "files">,
   files: Readonly<Record<string, Uint8Array>>,

@@ -1,12 +1,12 @@
-// When a cron rule fires next: croner over the time zones of this machine's ICU, and two things that croner leaves out. Where clocks are put
-// forward, a time that does not exist that day is to fire at the next that does; where they are put back, one that exists twice is to fire
-// once. A rule that names no hours ("every ten minutes") simply goes on through both.
+// Computes the next run time of a cron schedule with croner and this machine's ICU time zones. Adds two daylight saving
+// rules that croner lacks: a skipped time runs at the end of the gap, and a repeated time runs only once. A schedule
+// without fixed hours ("every ten minutes") keeps its interval through both changes.
 
 import { Cron } from "croner";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { JobSchedule, NextTick } from "../core/model/job.ts";
 
-/** Parsed rules: a plan asks for the same few again and again. */
+/** Size limit of the cache of parsed schedules. The planner evaluates the same few schedules repeatedly. */
 const MAX_PARSED = 1_000;
 const DAY_MS = 86_400_000;
 
@@ -14,11 +14,14 @@ type Parsed = {
   readonly zoned: Cron;
   readonly wall: Cron;
   readonly offsets: Intl.DateTimeFormat;
-  /** Some hours are its own: it is about times of the day. */
+  /** Whether the schedule is restricted to certain hours of the day. */
   readonly namesHours: boolean;
 };
 
-/** The calendar of this machine. Throws `invalid_input` for a rule or a time zone that is none. */
+/**
+ * Creates the function that computes next run times. It throws `invalid_input` for an invalid cron expression or time
+ * zone.
+ */
 export function createCalendar(): NextTick {
   const parsed = new Map<string, Parsed>();
   return (schedule, afterMs) => {
@@ -44,7 +47,7 @@ function parse({ cron, timezone }: JobSchedule): Parsed {
       namesHours: hasHours(cron),
     };
   } catch (cause) {
-    // of a wrong number of fields, croner says more than is true here
+    // For a wrong number of fields, croner's message lists formats that davit does not accept.
     const hasFields = /^(\S+\s+){4,5}\S+$/.test(cron.trim());
     const reason = hasFields
       ? reasonOf(cause).replace(/^Cron\w+: |\.$/g, "")
@@ -81,26 +84,32 @@ function next(rule: Parsed, afterMs: number): number | undefined {
   return found === undefined ? gapEndMs : Math.min(found, gapEndMs);
 }
 
-/** The next time that fits, but not the second of two with the same time on the clock's face. */
+/**
+ * Returns the next matching time. Skips the second occurrence of a wall-clock time that repeats when clocks are put
+ * back.
+ */
 function nextOnce({ zoned, offsets, namesHours }: Parsed, afterMs: number): number | undefined {
   const found = zoned.nextRun(new Date(afterMs))?.getTime();
   if (found === undefined || !namesHours) return found;
   const after = offsetAt(offsets, found);
   const before = offsetAt(offsets, found - DAY_MS);
   const repeatedMs = before - after;
-  // the same time on the clock's face was there already, by the offset of the day before
+  // The time is a repeat if the same wall-clock time already occurred under the previous day's UTC offset.
   if (repeatedMs <= 0 || offsetAt(offsets, found - repeatedMs) !== before) return found;
   const putBackMs = changeBetween(offsets, found - repeatedMs, found, before);
   return zoned.nextRun(new Date(putBackMs + repeatedMs - 1))?.getTime();
 }
 
-/** The end of the gap that the rule's next time on the clock's face falls into; undefined when that time exists. */
+/**
+ * If the schedule's next wall-clock time is skipped because clocks are put forward, returns the end of that gap.
+ * Otherwise returns undefined.
+ */
 function afterGap({ wall, offsets }: Parsed, afterMs: number): number | undefined {
   const faceMs = wall.nextRun(new Date(afterMs + offsetAt(offsets, afterMs)))?.getTime();
   if (faceMs === undefined) return undefined;
   const before = offsetAt(offsets, faceMs - DAY_MS);
   const after = offsetAt(offsets, faceMs + DAY_MS);
-  // clocks that stay, or are put back, leave no time out
+  // There is no gap unless clocks are put forward.
   if (after <= before) return undefined;
   const exists = [before, after].some((offset) => offsetAt(offsets, faceMs - offset) === offset);
   if (exists) return undefined;
@@ -108,7 +117,7 @@ function afterGap({ wall, offsets }: Parsed, afterMs: number): number | undefine
   return gapEndMs > afterMs ? gapEndMs : undefined;
 }
 
-/** When clocks left the offset `before`, to the second. */
+/** Finds the time at which the UTC offset changed from `offsetBefore`, to the second, by binary search. */
 function changeBetween(offsets: Intl.DateTimeFormat, fromMs: number, toMs: number, before: number): number {
   let [earlier, later] = [fromMs, toMs];
   while (later - earlier > 1_000) {
@@ -119,7 +128,7 @@ function changeBetween(offsets: Intl.DateTimeFormat, fromMs: number, toMs: numbe
   return later;
 }
 
-/** How far a zone's clocks are ahead of UTC at a time, in milliseconds. */
+/** Returns the time zone's UTC offset at a given time, in milliseconds. */
 function offsetAt(offsets: Intl.DateTimeFormat, atMs: number): number {
   const name = offsets.formatToParts(atMs).find((part) => part.type === "timeZoneName")?.value ?? "GMT";
   const match = /^GMT(?:([+-])(\d{2}):(\d{2})(?::(\d{2}))?)?$/.exec(name);

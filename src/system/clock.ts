@@ -1,4 +1,5 @@
-// The machine's clocks and timers behind the Clock port. Boot time comes from clock_gettime(CLOCK_BOOTTIME), which goes on during suspend.
+// Implements the Clock interface with the machine's clocks and timers. Time since boot is read with
+// clock_gettime(CLOCK_BOOTTIME), which keeps counting during suspend.
 
 import { dlopen, FFIType, ptr } from "bun:ffi";
 import { readFileSync } from "node:fs";
@@ -6,7 +7,10 @@ import type { Clock, Timer } from "../ports/clock.ts";
 
 const CLOCK_BOOTTIME = 7;
 
-/** A clock of this machine. Where libc cannot be opened, boot time is read from /proc/uptime (10 ms steps); elsewhere than Linux from the monotonic clock. */
+/**
+ * Creates the system clock. If libc cannot be loaded, time since boot is read from /proc/uptime (10 ms resolution).
+ * Outside Linux, the monotonic clock is used.
+ */
 export function createSystemClock(): Clock {
   const bootMs = bootClock();
   const bootId = readBootId();
@@ -24,7 +28,7 @@ function startTimer(delayMs: number, run: () => void): Timer {
   return { cancel: () => clearTimeout(handle) };
 }
 
-/** Elsewhere than on Linux the clock is the process's own. */
+/** Outside Linux the monotonic clock starts with the process, so the id identifies the process instead of the boot. */
 function readBootId(): string {
   if (process.platform !== "linux") return `process ${process.pid} ${Date.now()}`;
   return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();

@@ -1,4 +1,4 @@
-// SHA-256 behind the Hasher port, synchronous.
+// Implements the Hasher interface with synchronous SHA-256.
 
 import { createHash } from "node:crypto";
 import type { Hasher } from "../ports/hasher.ts";

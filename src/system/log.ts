@@ -1,11 +1,12 @@
-// Log lines to standard error behind the Log port, by LogTape: "2026-01-02T03:04:05Z info sessions node=n1 opened".
+// Implements the Log interface with LogTape. Writes lines to standard error, such as "2026-01-02T03:04:05Z info
+// sessions node=n1 opened".
 
 import { configureSync, getLogger, type Logger, type LogRecord } from "@logtape/logtape";
 import type { Log, LogFields } from "../ports/log.ts";
 
 export type LogLevel = "debug" | "info" | "warning" | "error";
 
-/** Sends all lines to standard error from `level` up. Call once, at the composition root. */
+/** Writes all entries of `level` or higher to standard error. Call it once at start-up. */
 export function configureLog(level: LogLevel): void {
   configureSync({
     reset: true,
@@ -17,7 +18,7 @@ export function configureLog(level: LogLevel): void {
   });
 }
 
-/** A log for one part of the program. */
+/** Creates the logger for one component. */
 export function createLog(name: string): Log {
   return wrap(getLogger(["davit", name]));
 }
@@ -32,7 +33,7 @@ function wrap(logger: Logger): Log {
   };
 }
 
-/** LogTape fills {name} in messages; ours are plain texts. */
+/** Escapes braces, because LogTape treats {name} in a message as a placeholder and davit's messages are plain text. */
 function escape(message: string): string {
   return message.replaceAll("{", "{{").replaceAll("}", "}}");
 }
@@ -41,7 +42,10 @@ function plain(fields: LogFields | undefined): Record<string, unknown> {
   return { ...fields };
 }
 
-/** A line is one line, and shows escape sequences of others instead of obeying them. */
+/**
+ * Escapes a control character, so that an entry stays on one line and terminals do not interpret escape sequences from
+ * untrusted input.
+ */
 function escaped(character: string): string {
   return character === "\n" ? "\\n" : `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`;
 }

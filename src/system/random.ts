@@ -1,4 +1,4 @@
-// The machine's randomness behind the Random port.
+// Implements the Random interface with the system's cryptographic random number generator.
 
 import { randomBytes } from "node:crypto";
 import type { Random } from "../ports/random.ts";

@@ -1,5 +1,5 @@
-// An agent as a whole in memory: the real core with its planner, sessions and stores, over fakes of the ports. It can be restarted, as by
-// systemd, and rebooted, as its host would be.
+// Runs a whole agent in memory: the real core with its planner, sessions and stores, over fake ports. Tests can restart
+// the agent, as systemd would, or reboot its host.
 
 import type { AgentFrame } from "../../src/core/protocol/frames.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
@@ -48,7 +48,7 @@ export function taskId(number: number): TaskId {
   return asId<"task">(`t${number}`.padEnd(25, "0"));
 }
 
-/** One task's work: runs IMAGE, without health check, restarted after a second. */
+/** Builds the assignment of one task. By default it runs IMAGE, has no health check and restarts after one second. */
 export function workOf(number: number, changes: Partial<TaskWork> = {}): TaskWork {
   const { container, resources, health, restart, settleMs } = template({ image: IMAGE });
   return {
@@ -73,7 +73,7 @@ export function workOf(number: number, changes: Partial<TaskWork> = {}): TaskWor
   };
 }
 
-/** Sections as a coordinator cuts them: here the content is its own hash. */
+/** Splits assignments into sections as the coordinator does. The serialised content serves as the hash. */
 export function sectionsOf(contents: readonly WorkSection[]): Work["sections"] {
   return Object.fromEntries(
     contents.map((content) => [
@@ -83,7 +83,10 @@ export function sectionsOf(contents: readonly WorkSection[]): Work["sections"] {
   );
 }
 
-/** What the agent checks tokens with, signs with, and trusted since the join. `verifier` is given the keys of now. */
+/**
+ * The agent's token verifier, its signer and the issuer keys from its join. `verifier` receives a function that returns
+ * the current keys.
+ */
 export type AgentTrust = {
   readonly verifier: (keys: () => readonly string[]) => Verifier;
   readonly signer: Signer;
@@ -95,21 +98,21 @@ export class AgentWorld {
   nodeId = NODE_ID;
   readonly engine: FakeEngine;
   readonly disk = new MemoryDisk();
-  /** Answers of the probes, by task. */
+  /** Probe results by task. */
   readonly probes = new Map<TaskId, ProbeResult>();
-  /** Holders of host ports outside davit, by "8080/tcp". */
+  /** Processes outside davit that use a host port, keyed like "8080/tcp". */
   readonly portOwners = new Map<string, string>();
-  /** Paths by task. */
+  /** The resolv.conf path of each task. */
   readonly resolvConfs = new Map<string, string>();
-  /** What the secrets on its disk are sealed with. */
+  /** The key that encrypts the secrets on the agent's disk. */
   sealKey = new Uint8Array(32).fill(1);
   bootId = "boot-1";
   engineVersion = "20.10.24";
-  /** What the agent drives its network with. */
+  /** The agent's network controllers. */
   parts: readonly NetworkPart[] = [];
-  /** How it speaks to its peers; it speaks to nobody without. */
+  /** The ports for talking to peers. Without them the agent contacts no peer. */
   peers: PeerPorts | undefined;
-  /** What it asks about connections; it drains nothing without. */
+  /** Counts open connections. Without it the agent does not drain tasks. */
   connections: ConnectionCounter | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
@@ -173,14 +176,14 @@ export class AgentWorld {
     return this;
   }
 
-  /** The agent's process ends; its containers go on. */
+  /** Ends the agent's process. Its containers keep running. */
   async stop(): Promise<void> {
     this.#stop.abort();
     await this.core.close();
     await settle();
   }
 
-  /** The host goes down with all that runs on it, and comes back with the agent. */
+  /** Reboots the host: all containers exit, then the agent starts again. */
   async reboot(exitCode = 255): Promise<void> {
     await this.stop();
     for (const container of this.engine.running) this.engine.exitUnseen(container.id, exitCode);
@@ -189,7 +192,7 @@ export class AgentWorld {
     await this.start();
   }
 
-  /** Gives the agent this work, all of it, and lets it act. */
+  /** Sends the agent these assignments and lets it act on them. */
   async give(...contents: readonly WorkSection[]): Promise<void> {
     const receipt = await this.core.held.receive({
       epoch: 1,
@@ -205,7 +208,7 @@ export class AgentWorld {
     return this.core.runs.all.get(taskId(number))?.status;
   }
 
-  /** How often the engine was asked to make a container. */
+  /** The number of `createContainer` calls so far. */
   get made(): number {
     return this.engine.calls.filter((call) => call.startsWith("createContainer")).length;
   }

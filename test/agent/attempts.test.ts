@@ -1,10 +1,11 @@
-// What the agent does when tasks, engine, host or it itself come to an end, over an engine in memory: attempts, giving up, adopting, going on.
+// Tests how the agent handles task exits and restarts of the engine, the host and itself, using an in-memory engine.
+// Covers retries, attempt limits and the adoption of running containers.
 
 import { describe, expect, test } from "vitest";
 import { AgentWorld, IMAGE, taskId, workOf } from "./agent-world.ts";
 
-describe("ends and further attempts", () => {
-  test("a crashed task gets another attempt after its delay, with the last words kept", async () => {
+describe("task exits and retries", () => {
+  test("a crashed task reports its last output and is restarted after its delay", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.exit("c1", 3, { output: "cannot open /etc/web.conf\n" });
@@ -19,7 +20,7 @@ describe("ends and further attempts", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
 
-  test("a crash loop never spins: an hour of crashes at once makes fewer than 75 attempts, whatever the delay", async () => {
+  test("a task that crashes immediately for an hour gets fewer than 75 attempts, even with a restart delay of 0", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { restart: { condition: "any", delayMs: 0, maxAttempts: 0, windowMs: 0 } }));
     for (let second = 0; second < 3_600; second++) {
@@ -31,7 +32,7 @@ describe("ends and further attempts", () => {
     expect(world.engine.containersById.size, "old containers are taken away").toBeLessThanOrEqual(3);
   });
 
-  test("a rejected task is tried again, as seldom as a crashing one", async () => {
+  test("a rejected task is retried with the same backoff as a crashing task", async () => {
     const world = await new AgentWorld([]).start();
     await world.give(workOf(1));
     await world.clock.advance(3_600_000);
@@ -43,7 +44,7 @@ describe("ends and further attempts", () => {
     expect(world.status(1)?.state).toBe("running");
   });
 
-  test("when the attempts are used up the task is exhausted and stays so", async () => {
+  test("a task that has used all its attempts stays failed and is marked as exhausted", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { restart: { condition: "on-failure", delayMs: 0, maxAttempts: 2, windowMs: 0 } }));
     for (let time = 0; time < 10; time++) {
@@ -55,7 +56,7 @@ describe("ends and further attempts", () => {
     expect(world.made).toBe(3);
   });
 
-  test("a failed task that is then to shut down gets no further attempt, and says so", async () => {
+  test("a failed task that is told to shut down gets no further attempt and is marked as exhausted", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 5_000, maxAttempts: 0, windowMs: 0 } as const;
     await world.give(workOf(1, { restart }));
@@ -68,7 +69,7 @@ describe("ends and further attempts", () => {
     expect(world.made).toBe(1);
   });
 
-  test("a running task that is to shut down is stopped once and ends as shutdown", async () => {
+  test("a running task that is told to shut down is stopped once and ends in the shutdown state", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     await world.give(workOf(1, { desired: "shutdown" }));
@@ -78,7 +79,7 @@ describe("ends and further attempts", () => {
     expect(world.engine.containersById.has("c1"), "its record and logs stay").toBe(true);
   });
 
-  test("a task that is to be removed leaves no trace", async () => {
+  test("removing a task deletes its container and its status", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     await world.give(workOf(1, { desired: "remove" }));
@@ -87,7 +88,7 @@ describe("ends and further attempts", () => {
     expect(world.status(1)).toBeUndefined();
   });
 
-  test("a probe that fails often enough ends the attempt as failed, with its answer", async () => {
+  test("a task is restarted when its health probe keeps failing, and becomes healthy once the probe passes", async () => {
     const world = await new AgentWorld().start();
     const health = { ...workOf(1).health, probe: { kind: "tcp", port: 80 } } as const;
     world.probes.set(taskId(1), { ok: false, answer: "connection refused" });
@@ -99,7 +100,7 @@ describe("ends and further attempts", () => {
     expect(world.status(1)).toMatchObject({ state: "running", healthy: true });
   });
 
-  test("a container that somebody removes is made again", async () => {
+  test("a container that is removed outside davit is recreated", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.vanish("c1");
@@ -108,8 +109,8 @@ describe("ends and further attempts", () => {
   });
 });
 
-describe("restarts of agent, engine and host", () => {
-  test("after its own restart the agent adopts what runs and touches nothing", async () => {
+describe("restarts of the agent, the engine and the host", () => {
+  test("a restarted agent adopts the running containers and leaves them untouched", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1), workOf(2));
     await world.clock.advance(2_000);
@@ -122,7 +123,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true });
   });
 
-  test("an agent that lost its memory of attempts adopts containers by their labels", async () => {
+  test("an agent that lost attempts.json adopts containers by their labels", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.exit("c1", 1);
@@ -135,7 +136,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, containerId: "c2" });
   });
 
-  test("after a reboot of the host everything runs again at once without a coordinator, and nothing counts as failed", async () => {
+  test("after a host reboot all tasks restart immediately without a coordinator, and the reboot does not count as a failure", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "on-failure", delayMs: 30_000, maxAttempts: 1, windowMs: 0 } as const;
     await world.give(workOf(1, { restart }), workOf(2, { restart }));
@@ -147,7 +148,7 @@ describe("restarts of agent, engine and host", () => {
     }
   });
 
-  test("after a reboot of the host nothing counts as healthy before the engine answers", async () => {
+  test("after a host reboot no task is reported as healthy until the engine responds", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     await world.clock.advance(2_000);
@@ -160,7 +161,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: true, attempt: 2 }]);
   });
 
-  test("an agent that was told to stop begins nothing more", async () => {
+  test("a stopped agent does not restart a container that exits", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     await world.stop();
@@ -169,7 +170,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.made).toBe(1);
   });
 
-  test("no operation begins while the engine is away, and work goes on when it is back", async () => {
+  test("the agent creates no container while the engine is unreachable, and resumes when the engine is back", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.fail("ping", "unreachable", "connection refused");
@@ -184,7 +185,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
   });
 
-  test("work is on the disk before anything acts on it", async () => {
+  test("the agent saves assignments to disk before it acts on them", async () => {
     const world = await new AgentWorld().start();
     const release = world.disk.hold();
     const receiving = world.give(workOf(1));
@@ -196,7 +197,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.status(1)?.state).toBe("running");
   });
 
-  test("work that is still being written is not acted on, whatever wakes the agent meanwhile", async () => {
+  test("the agent does not act on assignments that are still being saved, even when a container exits in the meantime", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     const release = world.disk.hold();
@@ -211,7 +212,7 @@ describe("restarts of agent, engine and host", () => {
     expect(world.status(2)?.state).toBe("running");
   });
 
-  test("a job that its host's reboot ended says so, and is not run twice unless its policy wants it", async () => {
+  test("a job that a host reboot interrupted reports the reboot and does not run again if its restart condition is none", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "none", delayMs: 0, maxAttempts: 0, windowMs: 0 } as const;
     await world.give(workOf(1, { isJob: true, restart }));
@@ -225,7 +226,7 @@ describe("restarts of agent, engine and host", () => {
     });
   });
 
-  test("an attempt is on the disk before its container is made", async () => {
+  test("the agent saves an attempt to disk before it creates the container", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     const release = world.disk.hold();
@@ -239,8 +240,8 @@ describe("restarts of agent, engine and host", () => {
   });
 });
 
-describe("an engine that starts a container and then says nothing in time", () => {
-  test("is asked what became of it before anything else is made or started of the task", async () => {
+describe("engine timeouts while a container starts", () => {
+  test("after an engine timeout during a start, the agent inspects the container instead of creating or starting it again", async () => {
     const world = await new AgentWorld().start();
     world.engine.fail("inspectContainer", "timeout", "inspect container: no answer within 30 s");
     await world.give(workOf(1));
@@ -257,7 +258,7 @@ describe("an engine that starts a container and then says nothing in time", () =
     expect(world.engine.calls.filter((call) => call.startsWith("startContainer"))).toHaveLength(1);
   });
 
-  test("is not asked to start it again when the task has to go while it is looked at", async () => {
+  test("the agent does not retry a timed-out start if the task is shut down while its container is being inspected", async () => {
     const world = await new AgentWorld().start();
     world.engine.fail("startContainer", "timeout", "start container: no answer within 30 s");
     const looked = Promise.withResolvers<void>();
@@ -279,7 +280,7 @@ describe("an engine that starts a container and then says nothing in time", () =
 });
 
 describe("a wall clock that is set back by an hour", () => {
-  test("does not hold up an attempt that was made before, nor has its volume looked for again and again", async () => {
+  test("setting the wall clock back by an hour neither delays a pending attempt nor causes a flood of volume checks", async () => {
     const world = await new AgentWorld([]).start();
     world.engine.isRegistryDown = true;
     const volume = { name: "data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };

@@ -1,4 +1,5 @@
-// The bridge that containers stand on: how it is made on each version of the engine, and what becomes of one that was made otherwise.
+// Tests the containers' bridge network: its options on each Docker version, and how the agent handles a bridge that has
+// other options.
 
 import { describe, expect, test } from "vitest";
 import { bridgeFault, bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
@@ -7,8 +8,8 @@ import { AgentWorld, taskId, workOf } from "./agent-world.ts";
 
 const PREFIX = "com.docker.network";
 
-describe("options of the bridge", () => {
-  test("keep the sender's address on every version, and its size below the link's", () => {
+describe("bridge options", () => {
+  test("the bridge options disable masquerading, so that source addresses are kept, and set the MTU", () => {
     expect(bridgeOptions("davit0", "20.10.24+dfsg1", 1_420)).toEqual({
       [`${PREFIX}.bridge.name`]: "davit0",
       [`${PREFIX}.bridge.enable_ip_masquerade`]: "false",
@@ -24,13 +25,13 @@ describe("options of the bridge", () => {
     ["28.5.2", "nat-unprotected"],
     ["29.0.0-rc.1", "nat-unprotected"],
   ])(
-    "on %s the mode of its gateway is %s: from 28 on the engine would drop what comes by the mesh",
+    "on Docker %s the bridge's gateway mode is %s, because Docker 28 and later would drop mesh traffic by default",
     (version, mode) => {
       expect(bridgeOptions("davit0", version, 1_420)[`${PREFIX}.bridge.gateway_mode_ipv4`]).toBe(mode);
     },
   );
 
-  test("that differ are named; another size is no fault", () => {
+  test("the bridge check names the options that differ and accepts a different MTU", () => {
     const wanted = bridgeOptions("davit0", "28.0.0", 1_420);
     expect(bridgeFault({ ...wanted, [`${PREFIX}.driver.mtu`]: "1500" }, wanted)).toBeUndefined();
     expect(bridgeFault({ [`${PREFIX}.bridge.name`]: "davit0" }, wanted)).toEqual({
@@ -44,10 +45,10 @@ describe("options of the bridge", () => {
   });
 });
 
-describe("a bridge that was made without them", () => {
+describe("a bridge without the required options", () => {
   const old = { id: "davit0", subnet: "10.210.1.0/24", options: { [`${PREFIX}.bridge.name`]: "davit0" } };
 
-  test("is made anew while no container is on it", async () => {
+  test("a bridge without the required options is recreated if no container is attached", async () => {
     const world = await new AgentWorld().start();
     world.engine.networks.set("davit0", { ...old, members: [] });
     await world.give(workOf(1));
@@ -56,7 +57,7 @@ describe("a bridge that was made without them", () => {
     expect(world.status(1)).toMatchObject({ state: "running" });
   });
 
-  test("holds new tasks up in words while containers are on it, and is made anew once they are gone", async () => {
+  test("a bridge without the required options blocks new tasks with a clear message, and is recreated once its containers are gone", async () => {
     const world = await new AgentWorld().start();
     world.engine.networks.set("davit0", {
       ...old,
@@ -73,7 +74,7 @@ describe("a bridge that was made without them", () => {
   });
 });
 
-describe("a bridge of before an upgrade to Docker 28", () => {
+describe("a bridge created before an upgrade to Docker 28", () => {
   const options = bridgeOptions("davit0", "27.5.1", 1_420);
   const before = { id: "davit0", subnet: "10.210.1.0/24", options };
 
@@ -83,7 +84,7 @@ describe("a bridge of before an upgrade to Docker 28", () => {
     return await world.start();
   }
 
-  test("takes new tasks while its containers run", async () => {
+  test("a bridge created before an upgrade to Docker 28 accepts new tasks while containers are attached", async () => {
     const world = await upgraded();
     world.engine.networks.set("davit0", { ...before, members: [{ containerId: "a", address: "", mac: "" }] });
     await world.give(workOf(1));
@@ -91,7 +92,7 @@ describe("a bridge of before an upgrade to Docker 28", () => {
     expect(world.engine.networks.get("davit0")?.options).toEqual(options);
   });
 
-  test("is made anew once they are gone", async () => {
+  test("a bridge created before an upgrade to Docker 28 is recreated once no container is attached", async () => {
     const world = await upgraded();
     world.engine.networks.set("davit0", { ...before, members: [] });
     await world.give(workOf(1));
@@ -100,14 +101,14 @@ describe("a bridge of before an upgrade to Docker 28", () => {
 });
 
 describe("a container's resolv.conf", () => {
-  test("is bound from the file that its node wrote, read-only and labelled for SELinux", () => {
+  test("a container's resolv.conf is bind-mounted from the node's file, read-only and labelled for SELinux", () => {
     const request = { name: "web.1", labels: {}, task: workOf(1), network: "davit0" };
     const body = renderCreateBody(request, { "/etc/resolv.conf": "/var/lib/davit/names/t1" });
     expect(body["HostConfig"]).toMatchObject({ Binds: ["/var/lib/davit/names/t1:/etc/resolv.conf:ro,z"] });
     expect(renderCreateBody(request, {})["HostConfig"]).not.toHaveProperty("Binds");
   });
 
-  test("is the one of its own task", async () => {
+  test("a container gets only the resolv.conf of its own task", async () => {
     const world = await new AgentWorld().start();
     world.resolvConfs.set(taskId(2), "/names/2");
     await world.give(workOf(1), workOf(2));

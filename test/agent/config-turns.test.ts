@@ -1,11 +1,11 @@
-// Many large configs at once, as the bundle of a function has them.
+// Tests fetching many large configs at once, as the bundle of a function requires.
 
 import { expect, test } from "vitest";
 import type { WantConfig } from "../../src/core/protocol/frames.ts";
 import { ConfigFetcher } from "../../workers/agent/held/config-fetcher.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-test("one part is asked for at a time, also after a config that is missing, and none after the session's end", async () => {
+test("the config fetcher requests one chunk at a time, also after a missing config, and stops when the session ends", async () => {
   const asked: WantConfig[] = [];
   const fetcher = new ConfigFetcher((frame) => void asked.push(frame), new FakeClock());
   const ends = Promise.allSettled(["a", "b", "c", "d"].map((config) => fetcher.fetch(config)));

@@ -1,5 +1,5 @@
-// Configs on their way to a container: fetched from the coordinator part by part, checked, kept, shown with the owner and mode that were
-// asked for, dropped when nothing mounts them. Both sessions are real.
+// Tests how configs reach a container. The agent fetches them from the coordinator in chunks, verifies and stores them,
+// mounts them with the requested owner and mode, and deletes unused ones. Both ends of the session are real.
 
 import { createHash } from "node:crypto";
 import { beforeAll, describe, expect, test } from "vitest";
@@ -39,7 +39,7 @@ function sideOf(world: AgentWorld, contents: readonly string[] = [TEXT]): Coordi
   return side;
 }
 
-/** Opens a session and gives work by it. */
+/** Opens a session and sends the assignment over it. */
 async function connect(world: AgentWorld, side: CoordinatorSide, work: ReturnType<typeof workOf>): Promise<Link> {
   side.sections = sectionsOf([NODE, work]);
   side.revision++;
@@ -62,7 +62,7 @@ function asked(link: Link): readonly AgentFrame[] {
 }
 
 describe("a config that a task mounts", () => {
-  test("is fetched, and the container is shown a file with the owner and mode that were asked for", async () => {
+  test("a config is fetched and mounted into the container as a file with the requested owner and mode", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world), mounting(mountOf({ mode: 0o440, uid: 101, gid: 7 })));
     await running(world);
@@ -72,7 +72,7 @@ describe("a config that a task mounts", () => {
     expect(world.disk.ownerships.get(name)).toEqual({ mode: 0o440, uid: 101, gid: 7 });
   });
 
-  test("comes in parts of which one is on its way at a time, so that heartbeats and grants pass between them", async () => {
+  test("a large config is fetched with one request per chunk, so that heartbeats and lease renewals can pass in between", async () => {
     const large = "0123456789abcdef".repeat(10_000);
     const world = await agentWith(keys).start();
     const link = await connect(world, sideOf(world, [large]), mounting(mountOf({ config: idOf(large) })));
@@ -83,7 +83,7 @@ describe("a config that a task mounts", () => {
     expect(world.disk.durable.get(`configs/${idOf(large)}`)).toBe(large);
   });
 
-  test("is fetched once for all mounts and tasks, and not again for a later attempt", async () => {
+  test("a config is fetched once for all its mounts, and not again for a later attempt", async () => {
     const world = await agentWith(keys).start();
     const link = await connect(world, sideOf(world), mounting(mountOf(), mountOf({ target: "/b", mode: 0o400 })));
     await running(world);
@@ -95,7 +95,7 @@ describe("a config that a task mounts", () => {
     expect(asked(link)).toHaveLength(1);
   });
 
-  test("is there after the agent's restart and the host's reboot, with no coordinator in sight", async () => {
+  test("a config is still available after a host reboot, without a coordinator", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world), mounting(mountOf()));
     await running(world);
@@ -106,7 +106,7 @@ describe("a config that a task mounts", () => {
     expect(world.engine.running[0]?.configs).toHaveProperty(["/etc/site.conf"]);
   });
 
-  test("is dropped, with the files that showed it, once no work mounts it", async () => {
+  test("a config and its mounted files are deleted once no assignment uses it", async () => {
     const other = "other";
     const world = await agentWith(keys).start();
     const side = sideOf(world, [TEXT, other]);
@@ -118,7 +118,7 @@ describe("a config that a task mounts", () => {
     expect(world.core.held.tasks.size).toBe(1);
   });
 
-  test("of an older join is not there for the next", async () => {
+  test("the configs from an earlier join are deleted when the host joins as another node", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world), mounting(mountOf()));
     await running(world);
@@ -129,17 +129,17 @@ describe("a config that a task mounts", () => {
   });
 });
 
-describe("a folder that travels with a stack", () => {
+describe("a folder that is uploaded with a stack", () => {
   const entries: readonly FolderEntry[] = [{ kind: "file", path: "app.conf", mode: 0o444, data: btoa("a") }];
   const text = Buffer.from(encodeFolder(entries)).toString();
-  // in two parts, as a larger one comes
+  // split into two chunks, like a larger folder
   const parts = [text.slice(0, 20), text.slice(20)];
   const ids = parts.map(idOf);
   const volume = { name: "shop_data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
   const filled = workOf(1, { volumes: [{ ...volume, parts: ids }] });
   const place = "/var/lib/docker/volumes/shop_data/_data";
 
-  test("is put together from its parts and shown to the container, and goes with its work", async () => {
+  test("an uploaded folder is assembled from its chunks, mounted into the container and deleted when no assignment uses it", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world, [...parts, TEXT]);
     const mount = { kind: "folder", name: "./conf", target: "/etc/app", parts: ids } as const;
@@ -148,13 +148,13 @@ describe("a folder that travels with a stack", () => {
     await running(world);
     const path = world.engine.running[0]?.configs?.["/etc/app"] ?? "";
     expect(world.disk.folders).toEqual(new Map([[path, entries]]));
-    // the first part is mounted further on, as that of a folder of which the end alone has changed
+    // the first chunk stays in use, as when only the end of a folder has changed
     await connect(world, side, mounting(mountOf({ config: ids[0] ?? "" })));
     await until("it is gone", () => world.disk.folders.size === 0);
     expect(await world.disk.list("configs")).toContain(ids[0]);
   });
 
-  test("fills a new volume before any container has it, and never again", async () => {
+  test("an uploaded folder fills a new volume once, and not again for a later attempt", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world, parts), filled);
     await running(world);
@@ -166,7 +166,7 @@ describe("a folder that travels with a stack", () => {
     expect(world.disk.folders.size).toBe(0);
   });
 
-  test("fills a volume to the end in the next attempt, where the agent died in the middle", async () => {
+  test("the next attempt finishes filling a volume from an uploaded folder if the agent died halfway", async () => {
     const world = await agentWith(keys).start();
     world.engine.volumes.add("shop_data");
     await world.disk.write("volumes/shop_data.unfinished", "shop_data");
@@ -176,7 +176,7 @@ describe("a folder that travels with a stack", () => {
     expect(world.disk.durable.has("volumes/shop_data.unfinished")).toBe(false);
   });
 
-  test("leaves a volume alone that has data already", async () => {
+  test("an uploaded folder is not copied into a volume that already exists", async () => {
     const world = await agentWith(keys).start();
     world.engine.volumes.add("shop_data");
     await connect(world, sideOf(world, parts), filled);
@@ -185,8 +185,8 @@ describe("a folder that travels with a stack", () => {
   });
 });
 
-describe("a config that does not come", () => {
-  test("while no coordinator is connected holds its task up with that reason, and one that connects ends the wait", async () => {
+describe("a config that does not arrive", () => {
+  test("a task waits for its config and reports why while no coordinator is connected, then starts when one connects", async () => {
     const world = await agentWith(keys).start();
     await world.give(mounting(mountOf()));
     await world.clock.advance(60_000);
@@ -203,7 +203,7 @@ describe("a config that does not come", () => {
     expect(world.status(1)?.attempt).toBe(1);
   });
 
-  test("because the stream ends in the middle is fetched anew by the next session, in the same attempt", async () => {
+  test("a config whose transfer is cut off is fetched again by the next session, within the same attempt", async () => {
     const large = "x".repeat(200_000);
     const world = await agentWith(keys).start();
     const side = sideOf(world, [large]);
@@ -225,7 +225,7 @@ describe("a config that does not come", () => {
     expect(world.status(1)?.attempt).toBe(1);
   });
 
-  test("because the coordinator falls silent is asked for again, not waited for without end", async () => {
+  test("a config is requested again after a timeout if the coordinator does not answer", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world);
     side.sections = sectionsOf([NODE, mounting(mountOf())]);
@@ -241,7 +241,7 @@ describe("a config that does not come", () => {
     expect(asked(link)).toHaveLength(2);
   });
 
-  test("whole fails the attempt by name, and the next attempt fetches it again", async () => {
+  test("a config that arrives damaged fails the attempt with that reason, and the next attempt fetches it again", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world);
     side.sections = sectionsOf([NODE, mounting(mountOf())]);
@@ -262,7 +262,7 @@ describe("a config that does not come", () => {
     expect(world.status(1)?.attempt).toBe(2);
   });
 
-  test("because this node has no right to it fails the attempt with that reason", async () => {
+  test("a config that the coordinator does not have for this node fails the attempt with that reason", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world, []), mounting(mountOf()));
     await until("the attempt ended", () => world.status(1)?.state === "rejected");
@@ -270,7 +270,7 @@ describe("a config that does not come", () => {
   });
 });
 
-test("a config that was damaged on the disk is not shown to a container, but fetched again", async () => {
+test("a config that was damaged on disk is fetched again instead of being mounted", async () => {
   const world = await agentWith(keys).start();
   const link = await connect(world, sideOf(world), mounting(mountOf()));
   await running(world);

@@ -1,5 +1,6 @@
-// The coordinator's real session code with real keys, as much of it as one node's conversation needs: who is connected, what was heard,
-// what is to be sent. Several can be made with one key: starts of one coordinator, or a copy of its data gone astray.
+// Runs the coordinator's real session code with real keys for a single node, and records what the agent reports.
+// Several instances can share one key, to simulate coordinator restarts or a stale coordinator that runs on a copy of
+// the data.
 
 import type { EpochChain } from "../../src/core/model/lease.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -24,7 +25,7 @@ export async function createKeys(): Promise<Keys> {
   return { issuer: await createIssuerKey(), agent: await createIssuerKey() };
 }
 
-/** An agent that trusts the issuer of these keys and signs with its own. */
+/** Creates an agent that trusts the issuer key of `keys` and signs with the agent key. */
 export function agentWith(keys: Keys, clock?: FakeClock): AgentWorld {
   const trust = {
     verifier: createVerifier,
@@ -40,23 +41,23 @@ export class CoordinatorSide {
   readonly forked: string[] = [];
   applied: number[] = [];
   routesApplied: number[] = [];
-  /** Grows with each change of `routes`. */
+  /** Increases with each change of `routes`. */
   routesVersion = 0;
   routes: Routes["sections"] = {};
   heartbeats = 0;
   isLeaving = false;
   revision = 1;
   sections: Work["sections"] = sectionsOf([NODE]);
-  /** What was reported of tasks before. */
+  /** The task statuses that were reported earlier. */
   readonly known = new Map<string, TaskStatus>();
-  /** Base64 of the configs that the node may have. */
+  /** The configs that the node may fetch, in Base64. */
   readonly configs = new Map<string, string>();
   issuer: IssuerKeyPair;
   readonly #keys: Keys;
   readonly #chain: EpochChain;
   readonly #clock: FakeClock;
 
-  /** `clock`: this side's own, which need not show what the agent's does. */
+  /** `clock` is the coordinator's clock. It may differ from the agent's. */
   constructor(keys: Keys, chain: EpochChain, clock: FakeClock) {
     this.#keys = keys;
     this.issuer = keys.issuer;
@@ -64,11 +65,11 @@ export class CoordinatorSide {
     this.#clock = clock;
   }
 
-  /** The open token's claims, changed as a test says, signed with `signedBy`. */
+  /** Lets a test change the claims of the open token before it is signed with `signedBy`. */
   tamper: (claims: Claims) => Claims = (claims) => claims;
   signedBy: IssuerKeyPair | undefined;
 
-  /** Begins an opening on a new stream to the agent. */
+  /** Starts a session handshake with the agent on a new stream. */
   connect(world: AgentWorld, prepare: (link: Link) => void = () => {}): { link: Link; opening: Promise<NodeSession> } {
     const link = createLink();
     prepare(link);

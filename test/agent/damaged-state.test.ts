@@ -1,10 +1,10 @@
-// Files of the agent that something else has damaged: it does not guess.
+// Tests that the agent refuses to start, instead of guessing, when one of its state files is damaged.
 
 import { expect, test } from "vitest";
 import { AgentWorld, workOf } from "./agent-world.ts";
 
 test.each(["work.json", "attempts.json", "epoch.json", "issuers.json"])(
-  "an agent whose %s is damaged does not start, and names the file and the way out",
+  "an agent whose %s is damaged does not start, names the file and gives a hint",
   async (name) => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));

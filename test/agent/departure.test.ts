@@ -1,4 +1,5 @@
-// The host shuts down: the agent lets it wait for tasks that move away, and never for a coordinator that is not there or does not answer.
+// Tests host shutdown. The agent delays the shutdown while tasks move to other nodes, but gives up if the coordinator
+// is disconnected or does not answer.
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { createVerifier } from "../../src/auth/verifier.ts";
@@ -16,7 +17,7 @@ beforeAll(async () => {
 
 type Connected = { readonly world: AgentWorld; readonly side: CoordinatorSide; readonly session: NodeSession };
 
-/** Peers that hear nothing: what counts is what would be said to them. */
+/** Peer links that reach no peer. The tests only check what the agent would publish. */
 const SILENT: PeerLinks = {
   dial: () => Promise.reject(new Error("no peer answers")),
   listenAt: async () => {},
@@ -37,7 +38,9 @@ async function connected(): Promise<Connected> {
   return { world, side, session };
 }
 
-/** Begins to leave; says how long the host has waited once it may go down. */
+/**
+ * Starts the departure. `waitedMs` returns how long the shutdown was delayed, or undefined while it is still delayed.
+ */
 function leave({ core, clock }: AgentWorld): { readonly waitedMs: () => number | undefined } {
   const startMs = clock.bootMs();
   let waitedMs: number | undefined;
@@ -45,13 +48,13 @@ function leave({ core, clock }: AgentWorld): { readonly waitedMs: () => number |
   return { waitedMs: () => waitedMs };
 }
 
-/** In steps, so that what waits for each other gets its turn. */
+/** Advances the clock in steps, so that promises that depend on each other can settle. */
 async function pass({ clock }: AgentWorld, ms: number): Promise<void> {
   for (let passed = 0; passed < ms; passed += 500) await clock.advance(500);
 }
 
-describe("a host that shuts down", () => {
-  test("waits until the coordinator says that no task is on its way any more, and then has nothing to offer to its peers", async () => {
+describe("host shutdown", () => {
+  test("a host shutdown waits until the coordinator reports that no task is moving, then the agent publishes no ready tasks to peers", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await pass(world, 1_000);
@@ -69,7 +72,7 @@ describe("a host that shuts down", () => {
     expect(waitedMs()).toBeDefined();
   });
 
-  test("says so again in a new session", async () => {
+  test("the agent announces the host shutdown again in a new session", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await pass(world, 500);
@@ -84,7 +87,7 @@ describe("a host that shuts down", () => {
     expect(waitedMs()).toBeDefined();
   });
 
-  test("waits for no coordinator that is not connected, that leaves, or that is cut off", async () => {
+  test("a host shutdown does not wait for a coordinator that is disconnected or that closes the session", async () => {
     const alone = await agentWith(keys).start();
     const first = leave(alone);
     await pass(alone, 500);
@@ -99,7 +102,7 @@ describe("a host that shuts down", () => {
     expect(second.waitedMs()).toBeLessThanOrEqual(3_000 + HUSH_MS);
   });
 
-  test("waits a few seconds for a coordinator that knows nothing of it, and a minute for tasks that do not get away", async () => {
+  test("a host shutdown waits a few seconds for a coordinator that does not answer, and a minute for tasks that do not move", async () => {
     const older = await connected();
     const first = leave(older.world);
     await pass(older.world, ANSWER_MS + 2 * HUSH_MS);
@@ -114,7 +117,7 @@ describe("a host that shuts down", () => {
   });
 });
 
-test("whether the host shuts down or the agent alone is asked of systemd; without an answer it is the agent alone", async () => {
+test("the agent asks systemd whether the host is shutting down, and assumes that it is not if there is no answer", async () => {
   const saying = (exitCode: number, stdout: string) => isHostStopping(async () => ({ exitCode, stdout, stderr: "" }));
   expect(await saying(1, "stopping\n")).toBe(true);
   expect(await saying(0, "running\n")).toBe(false);

@@ -1,11 +1,12 @@
-// The last seconds of a task: open connections may end by themselves, within the drain time; nobody waits for nobody.
+// Tests connection draining. A task that shuts down lets its open connections finish within the drain time, and does
+// not wait if there are none.
 
 import { describe, expect, test } from "vitest";
 import { AgentWorld, taskId, workOf } from "./agent-world.ts";
 
 const ADDRESS = workOf(1).address;
 
-/** Connections that are open to an address, as the kernel would count them. */
+/** Fakes the kernel's count of open connections to an address. */
 class Connections {
   open = 0;
   asked = 0;
@@ -37,8 +38,8 @@ async function running(
   return { world, connections, shutDown: () => world.give(workOf(1, { drainMs, desired: "shutdown" })) };
 }
 
-describe("a task that shuts down", () => {
-  test("stops once what was under way to it has arrived, when nobody is connected, and is asked about once", async () => {
+describe("connection draining at task shutdown", () => {
+  test("a draining task without connections stops after a short wait for packets in flight and a single connection check", async () => {
     const { world, connections, shutDown } = await running();
     await shutDown();
     await world.clock.advance(240);
@@ -49,7 +50,7 @@ describe("a task that shuts down", () => {
     expect(connections.forgotten).toEqual([ADDRESS]);
   });
 
-  test("goes on while somebody is connected, says so, and stops soon after the last one has gone", async () => {
+  test("a draining task keeps running while connections are open, reports why, and stops soon after the last one closes", async () => {
     const { world, connections, shutDown } = await running();
     connections.open = 3;
     await shutDown();
@@ -63,7 +64,7 @@ describe("a task that shuts down", () => {
     expect(world.status(1)).toMatchObject({ state: "shutdown", reason: "" });
   });
 
-  test("is looked at soon again at first, so that short requests hold nothing up", async () => {
+  test("a draining task's connections are checked often at first, so that short requests barely delay the stop", async () => {
     const { world, connections, shutDown } = await running();
     connections.open = 1;
     await shutDown();
@@ -73,7 +74,7 @@ describe("a task that shuts down", () => {
     expect(world.engine.running).toEqual([]);
   });
 
-  test("stops after the drain time whoever is connected, and whatever the kernel says", async () => {
+  test("a draining task stops after the drain time, even if connections remain or cannot be counted", async () => {
     for (const trouble of [undefined, "conntrack is not there"]) {
       const { world, connections, shutDown } = await running(5_000);
       connections.open = 1;
@@ -86,7 +87,7 @@ describe("a task that shuts down", () => {
     }
   });
 
-  test("does not begin its drain time anew with a new agent", async () => {
+  test("an agent restart does not reset a task's drain time", async () => {
     const { world, connections, shutDown } = await running(5_000);
     connections.open = 1;
     await shutDown();
@@ -97,7 +98,7 @@ describe("a task that shuts down", () => {
     expect(world.engine.running).toEqual([]);
   });
 
-  test("waits for nobody when it is to be removed, is reached by nobody, or has ended", async () => {
+  test("a task does not wait for connections if it is being removed, has a drain time of 0, or has exited", async () => {
     const removed = await running();
     removed.connections.open = 1;
     await removed.shutDown();

@@ -1,5 +1,5 @@
-// Ends that are easily judged wrong: seen by nobody, by the engine's restart, under a clock that jumps, while the disk is full; and
-// what an agent says over time of one task.
+// Tests container exits that are easy to misjudge, such as exits without an event, during an engine restart or around a
+// clock jump. Also tests how a task's reported status changes over time.
 
 import { describe, expect, test } from "vitest";
 import { stateRank } from "../../src/core/work/merge-status.ts";
@@ -8,8 +8,8 @@ import { AgentWorld, IMAGE, workOf } from "./agent-world.ts";
 
 const WITHOUT_END = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
 
-describe("ends", () => {
-  test("one that no event told of is found within a minute, by looking", async () => {
+describe("container exits", () => {
+  test("a container exit without an engine event is detected by polling within a minute", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.exitUnseen("c1", 1);
@@ -17,7 +17,7 @@ describe("ends", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
 
-  test("those by the engine's restart do not use up attempts and do not wait; a crash with a code of its own does", async () => {
+  test("exits caused by an engine restart use up no attempts and skip the restart delay, unlike a crash with its own exit code", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 20_000, maxAttempts: 1, windowMs: 0 } as const;
     await world.give(workOf(1, { restart }), workOf(2, { restart }));
@@ -38,7 +38,7 @@ describe("ends", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 4 });
   });
 
-  test("a wall clock that is set back by an hour does not hold up the next attempt", async () => {
+  test("setting the wall clock back by an hour does not delay the next attempt", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { restart: WITHOUT_END }));
     world.engine.exit("c1", 1);
@@ -48,7 +48,7 @@ describe("ends", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
 
-  test("a job's task that ends with 0 is complete, one that fails is tried again", async () => {
+  test("a job's task completes when it exits with 0 and is retried when it fails", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { isJob: true }), workOf(2, { isJob: true, restart: WITHOUT_END }));
     world.engine.exit("c1", 0);
@@ -61,15 +61,18 @@ describe("ends", () => {
   test.each([
     [15, 143, "SIGTERM, exit code 143"],
     [3, 0, "SIGQUIT, exit code 0"],
-  ])("one that somebody caused with signal %i says so", async (signal, exitCode, how) => {
-    const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 20_000 } }));
-    world.engine.stopOutside("c1", signal, exitCode);
-    await world.clock.advance(100);
-    expect(world.status(1)?.reason).toBe(`it was stopped outside davit, for example with docker stop (${how})`);
-  });
+  ])(
+    "a container that was stopped outside davit with signal %i is reported as stopped from outside",
+    async (signal, exitCode, how) => {
+      const world = await new AgentWorld().start();
+      await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 20_000 } }));
+      world.engine.stopOutside("c1", signal, exitCode);
+      await world.clock.advance(100);
+      expect(world.status(1)?.reason).toBe(`it was stopped outside davit, for example with docker stop (${how})`);
+    },
+  );
 
-  test("one long after a signal, such as to read a configuration again, is not taken for its effect", async () => {
+  test("an exit long after a signal, such as a reload signal, is not attributed to that signal", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 20_000 } }));
     world.engine.signalOutside("c1", 1);
@@ -79,7 +82,7 @@ describe("ends", () => {
     expect(world.status(1)?.reason).toMatch(/^it ended by itself with exit code 0/);
   });
 
-  test("a task that ran out of memory says so, with its limit", async () => {
+  test("a task that ran out of memory reports this together with its memory limit", async () => {
     const world = await new AgentWorld().start();
     const plain = workOf(1);
     const limits = { cpus: 0, memoryBytes: 64 * 1024 * 1024, pids: 0 };
@@ -92,8 +95,8 @@ describe("ends", () => {
   });
 });
 
-describe("stops", () => {
-  test("a slow one holds up no start", async () => {
+describe("container stops", () => {
+  test("containers that are slow to stop do not delay the start of another task", async () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
     await world.give(...[1, 2, 3, 4, 5, 6].map((number) => workOf(number)));
@@ -105,7 +108,7 @@ describe("stops", () => {
     expect(world.engine.running.map((container) => container.labels["davit.slot"])).toEqual(["7"]);
   });
 
-  test("an engine that does not get a container down in time is told to kill it", async () => {
+  test("a container is killed if the request to stop it times out", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     world.engine.fail("stopContainer", "timeout", "stop container");
@@ -116,8 +119,8 @@ describe("stops", () => {
   });
 });
 
-describe("what is said of a task", () => {
-  test("its state never goes back within an attempt, and its attempts only grow, through crashes and restarts of the agent", async () => {
+describe("reported task status", () => {
+  test("a task's state never moves backwards within an attempt and its attempt number never decreases, across crashes and agent restarts", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 100 } }));
     const said: TaskStatus[] = [];
@@ -136,7 +139,7 @@ describe("what is said of a task", () => {
     expect(said.at(-1)?.attempt).toBeGreaterThan(5);
   });
 
-  test("planning again after all is done and seen asks the engine for nothing but to look", async () => {
+  test("receiving the same assignments again in steady state causes only read-only engine calls", async () => {
     const world = await new AgentWorld().start();
     await world.give(
       workOf(1),

@@ -1,4 +1,5 @@
-// An engine that begins to answer and then hangs or is killed, over a real socket: whoever reads the error must learn what was asked.
+// Tests an engine that starts to respond and then hangs or is killed, over a real socket. The error must name the call
+// that failed.
 
 import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
@@ -12,7 +13,7 @@ let engine: SocketEngine | undefined;
 
 afterEach(() => engine?.stop());
 
-/** An engine that sends this much of its answer and no more. */
+/** Starts an engine that sends only `begin` as its response body and then hangs. */
 async function beginWith(status: number, begin: string): Promise<SocketEngine> {
   engine = await startSocketEngine(() => {
     const body = new ReadableStream({ start: (controller) => controller.enqueue(new TextEncoder().encode(begin)) });
@@ -24,7 +25,7 @@ async function beginWith(status: number, begin: string): Promise<SocketEngine> {
 test.each([
   ["an answer", 200, "[{"],
   ["a refusal", 500, '{"mess'],
-])("the call is named where the engine hangs in the middle of %s", async (_, status, begin) => {
+])("the error names the call when the engine hangs in the middle of %s", async (_, status, begin) => {
   const { socketPath } = await beginWith(status, begin);
   const http = new EngineHttp(socketPath);
   await expect(http.json("/containers/json", LIST)).rejects.toMatchObject({
@@ -33,7 +34,7 @@ test.each([
   });
 });
 
-test("the call is named where the engine is killed in the middle of a pull", async () => {
+test("the error names the call when the engine is killed during a pull", async () => {
   const { socketPath, kill } = await beginWith(200, '{"status":"Downloading"}\n');
   const docker = new DockerEngine(socketPath);
   await expect(docker.pullImage("web:v1", undefined, () => void kill())).rejects.toMatchObject({
@@ -42,7 +43,7 @@ test("the call is named where the engine is killed in the middle of a pull", asy
   });
 });
 
-test("the call is named where the engine is killed in the middle of its events", async () => {
+test("the error names the call when the engine is killed while it streams events", async () => {
   const { socketPath, kill } = await beginWith(200, '{"Action":"die","Actor":{"ID":"c1"}}\n');
   const docker = new DockerEngine(socketPath);
   const { signal } = new AbortController();
@@ -60,7 +61,7 @@ test("the call is named where the engine is killed in the middle of its events",
   });
 });
 
-test("what was read of a container's last lines counts where the engine is killed in the middle of them", async () => {
+test("the log lines read so far are returned when the engine is killed while it sends a container's last lines", async () => {
   const { socketPath, kill } = await beginWith(200, "out of memory\n");
   const docker = new DockerEngine(socketPath);
   const logs: DockerEngine["logs"] = async function* (...asked) {

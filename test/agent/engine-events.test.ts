@@ -1,12 +1,12 @@
-// The stream of events, over a real socket: whoever follows it always learns that it is over. An agent that waited for events which
-// nobody sends any more would sit there with its engine running and start nothing.
+// Tests that the engine's event stream always ends with an error, over a real socket. Otherwise the agent could wait
+// forever on a dead stream and start nothing, although the engine is running.
 
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let stop: AbortController;
-/** What ends the stream from the engine's side. */
+/** Closes the stream from the engine's side. */
 let hangUp: () => void;
 let server: SocketEngine;
 let engine: DockerEngine;
@@ -29,7 +29,7 @@ beforeEach(async () => {
 
 afterEach(() => server.stop());
 
-/** Follows until the first event, does `next`, and resolves to what the following ended with. */
+/** Follows the events, calls `next` on the first one and resolves to the error that ends the stream. */
 async function followUntil(next: () => void): Promise<unknown> {
   return engine
     .events(
@@ -41,17 +41,17 @@ async function followUntil(next: () => void): Promise<unknown> {
     .catch((error: unknown) => error);
 }
 
-test("is refused where it was given up before it began", async () => {
+test("following engine events fails if the signal is already aborted", async () => {
   stop.abort(new Error("an operation found the engine gone"));
   expect(await followUntil(() => {})).toMatchObject({ fault: "unreachable" });
 });
 
-test("ends with an error once it is given up", async () => {
+test("following engine events ends with the abort reason when the signal is aborted", async () => {
   expect(await followUntil(() => stop.abort(new Error("an operation found the engine gone")))).toMatchObject({
     message: "an operation found the engine gone",
   });
 });
 
-test("ends with an error once the engine hangs up", async () => {
+test("following engine events ends with an error when the engine closes the stream", async () => {
   expect(await followUntil(() => hangUp())).toMatchObject({ fault: "unreachable" });
 });

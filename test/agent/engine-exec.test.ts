@@ -1,4 +1,5 @@
-// Commands in containers, over a real socket: an engine whose runtime is stuck, and a command that is over before its terminal has a size.
+// Tests running commands in containers, over a real socket. Covers an engine whose runtime is stuck and a command that
+// exits before its terminal is resized.
 
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -15,9 +16,9 @@ const TERMINAL = { argv: ["true"], tty: true, stdin: false, cols: 80, rows: 24 }
 let folder: string;
 let server: Server;
 let http: EngineHttp;
-/** What the engine says of the command. */
+/** The engine's response when the command is inspected. */
 let state: object;
-/** What the engine does when it is to run the command. */
+/** Runs when the engine is asked to start the command. */
 let onStart: (connection: Duplex) => void;
 
 beforeEach(async () => {
@@ -36,7 +37,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-/** As engines answer of a command that is over. */
+/** Responds as a real engine does for a command that has exited. */
 function answer(url: string, response: ServerResponse): void {
   if (url.endsWith("/_ping")) response.setHeader("api-version", "1.41").end("OK");
   else if (url.includes("/resize")) response.writeHead(409).end('{"message":"process already finished"}');
@@ -44,7 +45,7 @@ function answer(url: string, response: ServerResponse): void {
   else response.writeHead(201).end('{"Id":"e1"}');
 }
 
-test("a command for which the engine never opens the connection is given up, by name", async () => {
+test("an exec times out with an error that names the command if the engine never opens the connection", async () => {
   onStart = () => {};
   await expect(startExec(http, "c1", TERMINAL, () => {}, 50)).rejects.toMatchObject({
     fault: "timeout",
@@ -52,7 +53,7 @@ test("a command for which the engine never opens the connection is given up, by 
   });
 });
 
-test("a command that is over before its terminal has a size still says what it said, and its exit code", async () => {
+test("a command that exits before its terminal is resized still delivers its output and its exit code", async () => {
   onStart = (connection) => {
     connection.end("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\ndone\r\n");
   };
@@ -64,7 +65,7 @@ test("a command that is over before its terminal has a size still says what it s
   expect(output).toBe("done\r\n");
 });
 
-test("a shell whose terminal is closed is hung up, and a command without a terminal goes on", async () => {
+test("closing an exec session sends SIGHUP to a command with a terminal and leaves a command without one running", async () => {
   onStart = (connection) =>
     void connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
   const commands = [spawn("sleep", ["60"]), spawn("sleep", ["60"])] as const;

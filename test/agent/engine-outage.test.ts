@@ -1,4 +1,5 @@
-// What an agent does while its container engine does not answer, in the parts that the simulator replaces.
+// Tests how the agent behaves while its container engine does not respond. Covers the parts that the simulator replaces
+// with fakes.
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -45,7 +46,7 @@ test.each([
   expect(prober.verdicts.get("c1")?.healthy).toBe(healthy);
 });
 
-test("an agent that starts while the engine hangs has its node's facts within two seconds", async () => {
+test("the agent reads its node facts within two seconds even if the engine hangs", async () => {
   const clock = new FakeClock();
   const fixed = { bootId: "boot-1", agentVersion: "1.0.0" };
   const facts = new NodeFactsReader(new HangingEngine(clock), clock, fixed, () => new Set()).read();
@@ -53,7 +54,7 @@ test("an agent that starts while the engine hangs has its node's facts within tw
   expect(await Promise.race([facts, Promise.resolve("still waiting")])).toMatchObject({ engineVersion: "" });
 });
 
-test("a container is live if a process that is no zombie is in its cgroup, with cgroup v1 and v2", () => {
+test("a container counts as live if its cgroup has a process that is not a zombie, with cgroup v1 and v2", () => {
   const proc = mkdtempSync(`${tmpdir()}/davit-proc-`);
   onTestFinished(() => rmSync(proc, { recursive: true }));
   const [v1, v2, zombie, threaded] = ["a", "b", "c", "d"].map((digit) => digit.repeat(64));

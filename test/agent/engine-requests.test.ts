@@ -1,4 +1,4 @@
-// What goes to the engine for a task, and what its answers are taken for.
+// Tests the requests that the agent sends to the container engine for a task, and how it interprets the responses.
 
 import { describe, expect, test } from "vitest";
 import type { ContainerSpec } from "../../src/core/model/service-spec.ts";
@@ -17,8 +17,8 @@ function bodyOf(changes: Partial<TaskWork> = {}, configs: ConfigPaths = {}): Bod
   return renderCreateBody(request, configs) as Body;
 }
 
-describe("a container's request", () => {
-  test("has the task's own address, bounded logs, no restart policy, and no init unless asked", () => {
+describe("the request that creates a container", () => {
+  test("a container is created with the task's address, limited log size, no restart policy and, by default, no init process", () => {
     const body = bodyOf();
     expect(body.HostConfig).toMatchObject({
       RestartPolicy: { Name: "no" },
@@ -30,7 +30,7 @@ describe("a container's request", () => {
     });
   });
 
-  test("publishes on the host address that was asked for", () => {
+  test("a container's ports are published on the requested host address", () => {
     const hostPorts = [
       { published: 8080, target: 80, protocol: "tcp", hostIp: "127.0.0.1" },
       { published: 5353, target: 53, protocol: "udp" },
@@ -41,7 +41,7 @@ describe("a container's request", () => {
     });
   });
 
-  test("turns the engine's check off where the agent probes, and leaves the image's own otherwise", () => {
+  test("Docker's health check is disabled when the agent probes the task, and kept when the task uses the image's check", () => {
     const { health } = workOf(1);
     expect(bodyOf({ health: { ...health, probe: { kind: "tcp", port: 80 } } })["Healthcheck"]).toEqual({
       Test: ["NONE"],
@@ -49,7 +49,7 @@ describe("a container's request", () => {
     expect(bodyOf({ health: { ...health, probe: { kind: "image" } } })).not.toHaveProperty("Healthcheck");
   });
 
-  test("gives the image's own check the times that are asked for, and leaves its others as they are", () => {
+  test("the image's own health check gets the requested timing options and keeps its other settings", () => {
     const { health } = workOf(1);
     const asked = { ...health, probe: { kind: "image" }, intervalMs: 5_000, retries: 9 } as const;
     expect(bodyOf({ health: asked, imageCheck: ["intervalMs", "retries"] })["Healthcheck"]).toEqual({
@@ -58,7 +58,7 @@ describe("a container's request", () => {
     });
   });
 
-  test("carries limits in the engine's units, and leaves out those that are not set", () => {
+  test("resource limits are sent in Docker's units, and unset limits are omitted", () => {
     const { resources } = workOf(1);
     const limited = { ...resources, limits: { cpus: 0.5, memoryBytes: 64 * 1024 * 1024, pids: 0 } };
     expect(bodyOf({ resources: limited }).HostConfig).toMatchObject({ NanoCpus: 500_000_000, Memory: 67_108_864 });
@@ -66,8 +66,8 @@ describe("a container's request", () => {
   });
 });
 
-describe("what else a container's request may have", () => {
-  test("a tmpfs with further options stands in the form that takes them", () => {
+describe("further options of the request that creates a container", () => {
+  test("a tmpfs with extra options is sent in HostConfig.Tmpfs, and one without them in Mounts", () => {
     const tmpfs = { kind: "tmpfs", target: "/t", sizeBytes: 1, mode: 0o700 } as const;
     const { HostConfig } = withContainer({
       mounts: [
@@ -85,7 +85,7 @@ describe("what else a container's request may have", () => {
     return bodyOf({ container: { ...workOf(1).container, ...changes } }, configs);
   }
 
-  test("every runtime option stands in the engine's own words", () => {
+  test("every runtime option is mapped to its Docker HostConfig field", () => {
     const rates = [{ path: "/dev/sda", rate: 5 }];
     const { HostConfig } = withContainer({
       runtime: {
@@ -176,7 +176,7 @@ describe("what else a container's request may have", () => {
     });
   });
 
-  test("mounts of every kind: the engine makes the missing source of a bind only where that is asked for", () => {
+  test("every kind of mount is rendered, and Docker creates a missing bind source only if requested", () => {
     const { HostConfig } = withContainer(
       {
         mounts: [
@@ -206,13 +206,16 @@ describe("what else a container's request may have", () => {
     ]);
   });
 
-  test.each(["host", "none"] as const)("with network mode %s it joins no network of davit's", (networkMode) => {
-    const body = withContainer({ networkMode });
-    expect(body.HostConfig["NetworkMode"]).toBe(networkMode);
-    expect(body).not.toHaveProperty("NetworkingConfig");
-  });
+  test.each(["host", "none"] as const)(
+    "a container with network mode %s is not attached to davit's network",
+    (networkMode) => {
+      const body = withContainer({ networkMode });
+      expect(body.HostConfig["NetworkMode"]).toBe(networkMode);
+      expect(body).not.toHaveProperty("NetworkingConfig");
+    },
+  );
 
-  test("an engine is not asked for what its API would drop without a word", () => {
+  test("an option that the engine's API version would silently ignore is refused with the required Docker version", () => {
     const { container } = workOf(1);
     const annotated = { ...container, runtime: { annotations: { a: "b" } } };
     expect(lackOf(annotated, "1.41")).toBe(
@@ -225,7 +228,7 @@ describe("what else a container's request may have", () => {
   });
 });
 
-describe("the engine's answers", () => {
+describe("engine responses", () => {
   test.each([
     [404, "No such image: web:v9", "image_not_found"],
     [
@@ -239,18 +242,18 @@ describe("the engine's answers", () => {
     [404, "No such container: ab", "not_found"],
     [400, "invalid mount config", "invalid"],
     [500, "something else", "failed"],
-  ])("%i %s is %s", (status, message, fault) => {
+  ])("the engine error %i %s is classified as %s", (status, message, fault) => {
     expect(faultOf(status, message)).toBe(fault);
   });
 
-  test("the newest API version that both sides know is spoken, and one that is too old is refused by name", () => {
+  test("the agent uses the newest API version that both sides support, and refuses an engine that is too old", () => {
     expect(negotiatedVersion("1.41")).toBe("1.41");
     expect(negotiatedVersion("1.47")).toBe("1.47");
     expect(negotiatedVersion("1.60")).toBe("1.53");
     expect(() => negotiatedVersion("1.40")).toThrow("its API 1.40 is older than 1.41 (Docker 20.10)");
   });
 
-  test("a container that never ran has no times, and a health check's last word is kept", () => {
+  test("a container that never ran has no start time, and the last output of its health check is kept", () => {
     const state = {
       Status: "created",
       ExitCode: 0,
@@ -268,7 +271,7 @@ describe("the engine's answers", () => {
     });
   });
 
-  test("a running container tells its process and the TCP ports that its image declares", () => {
+  test("inspecting a running container returns its process ID and the TCP ports that its image declares", () => {
     const State = {
       Status: "running",
       Pid: 4711,
@@ -294,7 +297,7 @@ test.each([
   ["localhost/web@sha256:ab", "localhost", "localhost/web", "sha256:ab"],
   ["index.docker.io/shop/web:v1", "docker.io", "index.docker.io/shop/web", "v1"],
   ["Registry.Lab/web:v1", "registry.lab", "Registry.Lab/web", "v1"],
-])("image %s is of registry %s: %s at %s", (reference, registry, repository, tag) => {
+])("the image %s has registry %s, repository %s and tag or digest %s", (reference, registry, repository, tag) => {
   expect(registryOf(reference)).toBe(registry);
   expect(splitReference(reference)).toEqual({ repository, tag });
 });

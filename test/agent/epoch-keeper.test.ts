@@ -1,4 +1,5 @@
-// Two starts of a coordinator that present themselves in the same moment, as to a host that was suspended: the later one is obeyed last.
+// Tests two coordinator epochs that open sessions at the same moment, as happens when a suspended host resumes. The
+// newer epoch must be the one that is stored in the end.
 
 import { describe, expect, test } from "vitest";
 import type { EpochChain } from "../../src/core/model/lease.ts";
@@ -24,14 +25,14 @@ async function obeying(...first: readonly EpochChain[]): Promise<{ disk: MemoryD
   return { disk, kinds };
 }
 
-describe("two openings at once", () => {
-  test("of an older and a newer start leave the newer one obeyed", async () => {
+describe("two concurrent session handshakes", () => {
+  test("when an older and then a newer epoch connect concurrently, both are accepted and the newer one is stored", async () => {
     const { disk, kinds } = await obeying(AFTER_A, AFTER_B);
     expect(kinds).toEqual(["obeyed", "obeyed"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
   });
 
-  test("refuse the older one when the newer was there first", async () => {
+  test("when a newer and then an older epoch connect concurrently, the older one is refused", async () => {
     const { disk, kinds } = await obeying(AFTER_B, AFTER_A);
     expect(kinds).toEqual(["obeyed", "forked"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);

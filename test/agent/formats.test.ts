@@ -1,4 +1,5 @@
-// What the agent reads and writes byte by byte: the engine's output stream, exec frames, log lines, names of images, ports in an engine's words.
+// Tests the formats that the agent parses and writes: the engine's output stream, exec frames, log lines, image names,
+// and ports in engine error messages.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -36,7 +37,7 @@ const anyChunks = fc.array(
 );
 
 describe("the engine's output stream", () => {
-  test("comes out as it went in, wherever the network cut it", () => {
+  test("the engine's output stream is decoded correctly wherever the network splits it", () => {
     fc.assert(
       fc.property(anyChunks, fc.array(fc.nat()), (chunks, cuts) => {
         const wire = Buffer.concat(chunks.map((chunk) => engineFrame(chunk.stream, chunk.bytes)));
@@ -49,7 +50,7 @@ describe("the engine's output stream", () => {
     );
   });
 
-  test("tells what the engine says of itself, in a third stream, such as damaged logs", () => {
+  test("the engine's own messages in its third stream, such as errors about damaged logs, are shown on stderr", () => {
     const frame = engineFrame("stdout", new TextEncoder().encode("error from daemon in stream: invalid character"));
     frame[0] = 3;
     const [chunk] = new LogFrameDecoder().push(frame);
@@ -59,13 +60,13 @@ describe("the engine's output stream", () => {
     );
   });
 
-  test("that is no such stream is refused instead of being waited for", () => {
+  test("input that is not an engine output stream is rejected immediately", () => {
     expect(() => new LogFrameDecoder().push(new TextEncoder().encode("plain text"))).toThrow("not the engine's stream");
   });
 });
 
 describe("exec frames", () => {
-  test("come out as they went in, wherever the network cut them", () => {
+  test("exec frames are decoded correctly wherever the network splits them", () => {
     const anyFrames = fc.array(fc.record({ type: fc.nat(5), payload: fc.uint8Array({ maxLength: 300 }) }));
     fc.assert(
       fc.property(anyFrames, fc.array(fc.nat()), (frames, cuts) => {
@@ -79,7 +80,7 @@ describe("exec frames", () => {
     );
   });
 
-  test("beyond the largest payload end the stream", () => {
+  test("an exec frame above the maximum payload size is rejected", () => {
     expect(() => new ExecFrameDecoder().push(Uint8Array.of(0, 255, 255, 255, 255))).toThrow("larger than");
   });
 });
@@ -87,7 +88,7 @@ describe("exec frames", () => {
 describe("log lines", () => {
   const AT = "2026-01-02T03:04:05.678901234Z";
 
-  test("carry their time and stream, whatever pieces they came in", () => {
+  test("log lines keep their timestamp and stream however the input is split", () => {
     const text = `${AT} héllo\r\n${AT} \n${AT} two words\n`;
     fc.assert(
       fc.property(fc.array(fc.nat()), (cuts) => {
@@ -104,7 +105,7 @@ describe("log lines", () => {
     );
   });
 
-  test("of two streams do not mix, and one without an end is given at the end", () => {
+  test("log lines of stdout and stderr do not mix, and a line without a newline is returned when the stream ends", () => {
     const lines = new LogLines();
     const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
     expect(lines.push({ stream: "stdout", bytes: bytes(`${AT} be`) })).toEqual([]);
@@ -113,7 +114,7 @@ describe("log lines", () => {
     expect(lines.end()).toEqual([{ stream: "stdout", at: AT, text: "begun" }]);
   });
 
-  test("over 16 KiB, which the engine keeps in pieces with a time each, are whole and have one time", () => {
+  test("a log line over 16 KiB, which the engine splits into timestamped pieces, is joined into one line with one timestamp", () => {
     const piece = "x".repeat(16 * 1024);
     const frames = [`${AT} ${piece}`, `${AT} ${piece}`, `${AT} end\n`];
     for (const chunks of [frames, [frames.join("")]]) {
@@ -123,7 +124,7 @@ describe("log lines", () => {
     }
   });
 
-  test("that are too long to be shown whole keep their time in every part", () => {
+  test("a log line that is too long to show whole keeps its timestamp in every part", () => {
     const piece = "x".repeat(16 * 1024);
     const lines = new LogLines();
     const read = [...Array.from({ length: 5 }, () => `${AT} ${piece}`), `${AT} end\n`].flatMap((text) =>
@@ -133,14 +134,14 @@ describe("log lines", () => {
     expect(read.map(({ text }) => text).join("")).toBe(`${piece.repeat(5)}end`);
   });
 
-  test("that never end are cut and do not fill the memory", () => {
+  test("a log line that never ends is cut so that it does not fill the memory", () => {
     const lines = new LogLines();
     const bytes = new Uint8Array(MAX_LINE_CHARS + 1).fill(120);
     expect(lines.push({ stream: "stdout", bytes })).toHaveLength(1);
     expect(lines.end()).toEqual([]);
   });
 
-  test("kept of a failure are the last that fit, from a line's beginning", () => {
+  test("the output kept for a failed task is the last lines that fit, starting at the beginning of a line", () => {
     const text = Array.from({ length: 1_000 }, (_, line) => `line ${line}`).join("\n");
     const kept = endOfText(`${text}\n\n`);
     expect(new TextEncoder().encode(kept).length).toBeLessThanOrEqual(MAX_OUTPUT_BYTES);
@@ -151,7 +152,7 @@ describe("log lines", () => {
 });
 
 describe("JSON lines", () => {
-  test("are read one by one, the last one without a newline too", async () => {
+  test("JSON lines are parsed one by one, including a last line without a newline", async () => {
     const read: unknown[] = [];
     const lines = new Blob(['{"a":1}\n\n{"b":"é"}\r\n[2]']);
     for await (const value of readJsonLines(lines.stream())) read.push(value);
@@ -159,7 +160,7 @@ describe("JSON lines", () => {
   });
 });
 
-describe("names of images", () => {
+describe("image names", () => {
   test.each([
     ["web", "docker.io", "web", "latest"],
     ["web:v1", "docker.io", "web", "v1"],
@@ -169,14 +170,14 @@ describe("names of images", () => {
     ["10.0.0.1:5000/team/web:v1", "10.0.0.1:5000", "10.0.0.1:5000/team/web", "v1"],
     ["registry.lab/web@sha256:abc", "registry.lab", "registry.lab/web", "sha256:abc"],
     ["registry.lab/web:v1@sha256:abc", "registry.lab", "registry.lab/web", "sha256:abc"],
-  ])("%s comes from %s", (reference, registry, repository, tag) => {
+  ])("the image %s comes from the registry %s", (reference, registry, repository, tag) => {
     expect(registryOf(reference)).toBe(registry);
     expect(splitReference(reference)).toEqual({ repository, tag });
   });
 });
 
 describe("host ports", () => {
-  test("that an engine's message names are found among the task's own", () => {
+  test("the host port named in an engine error is matched against the task's own ports", () => {
     const work = workOf(1, {
       hostPorts: [
         { published: 8080, target: 80, protocol: "tcp" },

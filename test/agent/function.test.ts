@@ -1,4 +1,5 @@
-// The runtime of functions: what callers and owners get when a handler fails, when the watchdog acts, and which libraries are mounted.
+// Tests the function runtime: the responses and log lines when a handler fails, when the watchdog intervenes, and which
+// libraries are mounted.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -27,7 +28,7 @@ test.each([
   ["rejects", () => Promise.reject(new Error("private")), "fetch failed: Error: private"],
   ["returns a text", () => "private", "fetch must return a Response, not string"],
   ["returns nothing", () => undefined, "fetch must return a Response, not undefined"],
-])("a handler that %s gives the caller 500 without details, and the owner a line", async (_, fetch, line) => {
+])("a function handler that %s causes a 500 response without details and a log line", async (_, fetch, line) => {
   const { call, lines, timers } = serving(fetch);
   const answer = await call();
   expect([answer?.status, await answer?.text()]).toEqual([500, "The function failed.\n"]);
@@ -35,7 +36,7 @@ test.each([
   expect(timers.size).toBe(0);
 });
 
-test("a handler that never answers gives 504 at the timeout", async () => {
+test("a function handler that never responds causes a 504 response at the timeout", async () => {
   const { call, lines, timers } = serving(() => Promise.withResolvers().promise);
   const answer = call();
   for (const run of timers) run();
@@ -43,12 +44,12 @@ test("a handler that never answers gives 504 at the timeout", async () => {
   expect(lines).toEqual(["GET /pay: 504, fetch did not answer within 2 s"]);
 });
 
-test("behind the ingress a request has the address that the client used", async () => {
+test("a function behind the ingress sees the URL that the client used", async () => {
   const answer = await serving(({ url }) => new Response(url)).call({ "x-forwarded-proto": "https" });
   expect(await answer?.text()).toBe("https://a.test/pay?card=1");
 });
 
-test("work passed to waitUntil does not delay the answer, and its failure is logged", async () => {
+test("a promise passed to waitUntil does not delay the function's response, and its failure is logged", async () => {
   const work = Promise.withResolvers();
   const { call, lines, background } = serving((_request, _env, { waitUntil }) => {
     waitUntil(work.promise);
@@ -68,13 +69,13 @@ test.each([
   [{ silentMs: 31_000, isLoaded: false }, "504"],
   [{ usedBytes: 90 }, "503"],
   [{ usedBytes: 90, limitBytes: Infinity }, undefined],
-])("with %j the watchdog answers with the status %s", (signs, status) => {
+])("with %j the function watchdog responds with the status %s", (signs, status) => {
   const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
   const verdict = judge({ isLoaded: true, silentMs: 0, usedBytes: 80, limitBytes: 100, ...signs }, limits);
   expect(verdict?.status.slice(0, 3)).toBe(status);
 });
 
-test("every caller is found in the kernel's table, and no outgoing connection", () => {
+test("the kernel's TCP table yields every caller of a function and no outgoing connection", () => {
   fc.assert(
     fc.property(fc.ipV4(), fc.integer({ min: 1, max: 65_535 }), (address, port) => {
       const remote = `${Buffer.from(address.split(".").map(Number).toReversed()).toString("hex")}:${port.toString(16)}`;

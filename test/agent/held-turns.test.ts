@@ -1,5 +1,5 @@
-// Two sessions of a coordinator at once, as on a host that stood still: the older one's last word is still being written when the newer one's
-// arrives. What is held afterwards, in memory and on the disk, is the newer.
+// Tests two overlapping coordinator sessions, as on a host that was suspended. The older session's last update is still
+// being written when the newer session's update arrives. The newer update must win, in memory and on disk.
 
 import { describe, expect, test } from "vitest";
 import { HeldRoutes } from "../../workers/agent/held/held-routes.ts";
@@ -11,7 +11,7 @@ import { MemoryDisk } from "../fakes/memory-disk.ts";
 const OLDER = { epoch: 5, generation: 20 };
 const NEWER = { epoch: 16, generation: 89 };
 
-/** A disk on which the first write takes longer than those that are asked for while it lasts. */
+/** A disk that blocks its first write until `endFirst` is called, so that later writes can overtake it. */
 class UnevenDisk extends MemoryDisk {
   override async write(name: string, text: string): Promise<void> {
     const isFirst = this.#asked === 0;
@@ -28,11 +28,11 @@ class UnevenDisk extends MemoryDisk {
   }
 }
 
-describe("what an older session still writes does not come after what a newer one brought", () => {
+describe("writes of overlapping sessions", () => {
   test.each([
     ["work.json", (disk: MemoryDisk) => HeldWork.load(disk)],
     ["routes.json", (disk: MemoryDisk) => HeldRoutes.load(disk)],
-  ])("what is held as %s is of the newer session", async (name, load) => {
+  ])("%s holds the newer session's data even if the older session's write is slower", async (name, load) => {
     const disk = new UnevenDisk();
     const held = await load(disk);
     const older = held.receive({ ...OLDER, put: {}, drop: [] });
@@ -44,7 +44,7 @@ describe("what an older session still writes does not come after what a newer on
     expect(JSON.parse(disk.durable.get(name) ?? "")).toMatchObject({ position: NEWER });
   });
 
-  test("the keys of the issuer are of the newer session", async () => {
+  test("the issuer keys come from the newer session even if the older session's write is slower", async () => {
     const disk = new UnevenDisk();
     const keys = await IssuerKeys.load(disk, ["joined"]);
     const older = keys.replace(["old"]);
@@ -56,7 +56,7 @@ describe("what an older session still writes does not come after what a newer on
     expect(JSON.parse(disk.durable.get("issuers.json") ?? "")).toMatchObject({ keys: ["new"] });
   });
 
-  test("an older one that comes later is stale, also right behind the newer", async () => {
+  test("an older update that arrives right after a newer one is rejected as stale", async () => {
     const held = await HeldWork.load(new MemoryDisk());
     const newer = held.receive({ ...NEWER, put: {}, drop: [] });
     const older = held.receive({ ...OLDER, put: {}, drop: [] });
@@ -64,7 +64,7 @@ describe("what an older session still writes does not come after what a newer on
     expect((await older).kind).toBe("stale");
   });
 
-  test("a write that fails holds up nothing that comes after it", async () => {
+  test("a failed write of assignments does not block the next write", async () => {
     const disk = new MemoryDisk();
     const held = await HeldWork.load(disk);
     disk.refusal = "no space left";

@@ -1,5 +1,5 @@
-// Commands that run in a container once it has started, and before it is stopped: when they run, what their failures mean, and that one
-// that hangs holds nobody up for ever.
+// Tests the post_start and pre_stop hooks: when they run, what happens if they fail, and that a hanging hook cannot
+// block a task forever.
 
 import { describe, expect, test } from "vitest";
 import type { ContainerSpec, Hook } from "../../src/core/model/service-spec.ts";
@@ -20,7 +20,7 @@ function hooked(changes: Hooked, more: Parameters<typeof workOf>[1] = {}): Retur
 const NEVER = (): Promise<number> => new Promise(() => {});
 
 describe("post_start hooks", () => {
-  test("run one after the other with their user, directory and environment, and only then does the task count as running", async () => {
+  test("post_start hooks run in order with their user, directory and environment, and the task counts as running only afterwards", async () => {
     const world = await new AgentWorld().start();
     const first = Promise.withResolvers<number>();
     const requests: ExecRequest[] = [];
@@ -38,7 +38,7 @@ describe("post_start hooks", () => {
     expect(requests).toMatchObject([{ ...seed, tty: false, stdin: false }, { argv: ["warm", "up"] }]);
   });
 
-  test("that ran are not run again after the agent's restart; those that it was killed in are", async () => {
+  test("after an agent restart an interrupted post_start hook runs again, but a finished one does not", async () => {
     const world = await new AgentWorld().start();
     let runs = 0;
     let end: Promise<number> = NEVER();
@@ -58,7 +58,7 @@ describe("post_start hooks", () => {
     expect(world.made).toBe(1);
   });
 
-  test("that fail end the attempt with what they said, and the next attempt runs them again", async () => {
+  test("a failing post_start hook fails the attempt with its exit code, and the next attempt runs the hooks again", async () => {
     const world = await new AgentWorld().start();
     let runs = 0;
     world.engine.onExec = () => Promise.resolve(runs++ === 0 ? 3 : 0);
@@ -73,14 +73,14 @@ describe("post_start hooks", () => {
     expect(runs).toBe(3);
   });
 
-  test("that cannot be started end the attempt with the engine's words", async () => {
+  test("a post_start hook that cannot be started fails the attempt with the engine's error message", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = () => Promise.reject(new EngineError("invalid", "exec: seed: not found"));
     await world.give(hooked({ postStart: [hook("seed")] }));
     expect(world.status(1)).toMatchObject({ state: "failed", reason: expect.stringContaining("seed: not found") });
   });
 
-  test("that hang end the attempt after their time", async () => {
+  test("a hanging post_start hook fails the attempt after its timeout", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
     await world.give(hooked({ postStart: [hook("sleep")] }));
@@ -90,7 +90,7 @@ describe("post_start hooks", () => {
     expect(world.status(1)).toMatchObject({ state: "failed", reason: expect.stringContaining("no end within 60 s") });
   });
 
-  test("that hang do not keep their task from being stopped", async () => {
+  test("a hanging post_start hook does not prevent its task from being stopped", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
     const work = hooked({ postStart: [hook("sleep")] });
@@ -100,7 +100,7 @@ describe("post_start hooks", () => {
     expect(world.status(1)?.state).toBe("shutdown");
   });
 
-  test("in a container that ends under them leave the container's own end as the reason", async () => {
+  test("when a container exits during a post_start hook, the container's exit code is reported as the reason", async () => {
     const world = await new AgentWorld().start();
     const end = Promise.withResolvers<number>();
     world.engine.onExec = () => end.promise;
@@ -113,7 +113,7 @@ describe("post_start hooks", () => {
 });
 
 describe("pre_stop hooks", () => {
-  test("run before the signal, and the stop has what is left of the grace", async () => {
+  test("pre_stop hooks run before the stop signal, and the stop gets the rest of the grace period", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = () => world.clock.sleep(3_000).then(() => 0);
     const graces: (number | undefined)[] = [];
@@ -132,7 +132,7 @@ describe("pre_stop hooks", () => {
     expect(graces[0]).toBeGreaterThan(6_900);
   });
 
-  test("that fail or cannot be started do not hold the stop up", async () => {
+  test("pre_stop hooks that fail or cannot be started do not delay the stop", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = (_, request) =>
       request.argv[0] === "a" ? Promise.resolve(1) : Promise.reject(new EngineError("invalid", "not found"));
@@ -142,7 +142,7 @@ describe("pre_stop hooks", () => {
     expect(world.status(1)?.state).toBe("shutdown");
   });
 
-  test("that hang leave the container a second of its grace for its own shutdown", async () => {
+  test("a hanging pre_stop hook leaves the container one second of its grace period to shut down", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
     const work = hooked({ preStop: [hook("drain"), hook("second")], stopGraceMs: 5_000 });
@@ -155,7 +155,7 @@ describe("pre_stop hooks", () => {
     expect(world.engine.calls.filter((call) => call.startsWith("exec "))).toHaveLength(1);
   });
 
-  test("do not run when the container ends by itself, and run when it is stopped for being unhealthy", async () => {
+  test("pre_stop hooks do not run when the container exits on its own, but run when it is stopped as unhealthy", async () => {
     const world = await new AgentWorld().start();
     let runs = 0;
     world.engine.onExec = () => {

@@ -1,16 +1,16 @@
-// Commands that the coordinator runs on a node's host through its agent.
+// Tests the commands that the coordinator runs on a node's host through the agent.
 
 import { expect, test } from "vitest";
 import { runHostCommand } from "../../workers/agent/http/host-command.ts";
 
 async function* body(head: object | string, ...input: readonly string[]): AsyncGenerator<Uint8Array> {
   const line = typeof head === "string" ? head : `${JSON.stringify(head)}\n`;
-  // in pieces that end anywhere
+  // split into chunks at arbitrary points
   for (const piece of line.match(/[^]{1,7}/g) ?? []) yield Buffer.from(piece);
   for (const text of input) yield Buffer.from(text);
 }
 
-test("a command gets its input, and its outputs and exit code come back", async () => {
+test("a host command receives its input and returns its stdout, stderr and exit code", async () => {
   const script = 'cat; echo "$1" >&2; exit 3';
   const end = await runHostCommand(
     body({ argv: ["sh", "-c", script, "x", "a b"], timeoutMs: 5_000 }, "one\n", "two\n"),
@@ -18,7 +18,7 @@ test("a command gets its input, and its outputs and exit code come back", async 
   expect(end).toEqual({ exitCode: 3, stdout: "one\ntwo\n", stderr: "a b\n" });
 });
 
-test("a command that does not read its input, hangs, or is not there still ends", async () => {
+test("a host command returns an exit code even if it ignores its input, hangs or does not exist", async () => {
   const large = "x".repeat(1_000_000);
   expect(await runHostCommand(body({ argv: ["true"], timeoutMs: 5_000 }, large, large))).toMatchObject({ exitCode: 0 });
   expect(await runHostCommand(body({ argv: ["sleep", "60"], timeoutMs: 50 }))).toMatchObject({ exitCode: 124 });
@@ -31,6 +31,6 @@ test.each([
   ['{"argv":[],"timeoutMs":1}\n'],
   ['{"argv":["true"]}\n'],
   ['{"argv":["true"],"timeoutMs":5}'],
-])("a request that names no command is refused: %j", async (head) => {
+])("a malformed host command request is refused: %j", async (head) => {
   await expect(runHostCommand(body(head))).rejects.toMatchObject({ code: "invalid_input" });
 });

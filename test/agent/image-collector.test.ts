@@ -1,4 +1,4 @@
-// Which images are taken away from a node, and which stay.
+// Tests which images the agent removes from a node and which it keeps.
 
 import { describe, expect, test } from "vitest";
 import {
@@ -12,27 +12,27 @@ import { silentLog } from "../fakes/silent-log.ts";
 
 const DAY_MS = 24 * 3_600_000;
 
-describe("the plan", () => {
+describe("the image cleanup plan", () => {
   const used = { "web:v2": 2, "web:v1": 1, "sha256:ab": 0 };
 
-  test("removes what was not used for long, the longest unused first, and never what is needed", () => {
+  test("image cleanup removes long-unused images, least recently used first, and never one that is needed", () => {
     expect(planCollection(used, new Set(["web:v1"]), 0, KEEP_UNUSED_MS + 3)).toEqual(["sha256:ab", "web:v2"]);
     expect(planCollection(used, new Set(), 0, KEEP_UNUSED_MS)).toEqual([]);
   });
 
-  test("does not wait on a disk that is nearly full", () => {
+  test("image cleanup removes unused images immediately when the disk is nearly full", () => {
     expect(planCollection(used, new Set(["web:v2"]), FULL_FRACTION + 0.01, 3)).toEqual(["sha256:ab", "web:v1"]);
   });
 });
 
-describe("an image whose tag moved on", () => {
+describe("an image whose tag now points to another image", () => {
   const OLD = `sha256:${IMAGE}`;
 
   function collectorOf({ engine, disk, clock, core }: AgentWorld): ImageCollector {
     return new ImageCollector({ engine, disk, clock, core, log: silentLog, diskOf: () => "/" });
   }
 
-  test("is removed once no container of it is left and its time is over", async () => {
+  test("an image that lost its tag is removed once no container uses it and its retention time has passed", async () => {
     const world = await new AgentWorld().start();
     const collector = collectorOf(world);
     await world.give(workOf(1));
@@ -49,7 +49,7 @@ describe("an image whose tag moved on", () => {
     expect([...world.engine.localImages.values()].map(({ id }) => id)).not.toContain(OLD);
   });
 
-  test("stays while it has another tag, which may be somebody else's", async () => {
+  test("an unused image is kept while it has another tag, which may not belong to davit", async () => {
     const world = await new AgentWorld().start();
     const collector = collectorOf(world);
     await world.give(workOf(1));

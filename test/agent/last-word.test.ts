@@ -1,4 +1,5 @@
-// That a task is over for good is told once the node's disk has it: an agent that forgot it would make the task once more.
+// Tests that a task's final status is reported only after it is on the node's disk. An agent that lost that status
+// would run the task again.
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { AgentWorld, NODE, sectionsOf, workOf } from "./agent-world.ts";
@@ -15,8 +16,8 @@ async function withJob(): Promise<AgentWorld> {
   return world;
 }
 
-describe("the last word about a task", () => {
-  test("it waits for a disk that refuses it; until then the task has ended, with the reason why no more is said", async () => {
+describe("the final status of a task", () => {
+  test("a task's final status is withheld while the disk refuses writes, and the reported reason explains why", async () => {
     const world = await withJob();
     world.disk.refusal = "no space left on device";
     world.engine.exit("c1", 0);
@@ -28,7 +29,7 @@ describe("the last word about a task", () => {
     expect(world.core.statuses()).toMatchObject([{ state: "complete", attempt: 1, exhausted: true, reason: "" }]);
   });
 
-  test("a coordinator that connects while it is being written hears what the disk holds", async () => {
+  test("while a task's final status is being written, the agent still reports the status that is on disk", async () => {
     const world = await withJob();
     const release = world.disk.hold();
     world.engine.exit("c1", 0);
@@ -39,7 +40,7 @@ describe("the last word about a task", () => {
     expect(world.core.statuses()).toMatchObject([{ state: "complete", exhausted: true }]);
   });
 
-  test("a session tells it once the disk has it", async () => {
+  test("a session reports a task's final status only after it is on disk", async () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, [{ epoch: 1, nonce: "a" }], world.clock);
     const session = await side.connect(world).opening;

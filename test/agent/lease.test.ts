@@ -1,4 +1,4 @@
-// The agent's side of its lease: it counts from when the granted heartbeat was sent, and from nothing else.
+// Tests the agent's side of its lease. The lease always counts from the time when the acknowledged heartbeat was sent.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -20,25 +20,25 @@ function heartbeats(count: number, everyMs: number, lease: AgentLease = startLea
   return after;
 }
 
-describe("a lease", () => {
-  test("ends its length after the granted heartbeat was sent, however late the grant came", () => {
+describe("the agent's lease", () => {
+  test("a lease counts from when the acknowledged heartbeat was sent, however late the renewal arrives", () => {
     const lease = takeGrant(heartbeats(3, 2_000), 2, LEASE_MS);
     expect(lease.endsBootMs).toBe(2_000 + LEASE_MS);
     expect(isLeaseHeld(lease, 7_999)).toBe(true);
     expect(isLeaseHeld(lease, 8_000)).toBe(false);
   });
 
-  test("is not held before the first grant", () => {
+  test("a lease is not held before the first renewal", () => {
     expect(isLeaseHeld(heartbeats(3, 2_000), 0)).toBe(false);
   });
 
-  test("is not renewed by a grant that came before, nor by one that is overtaken", () => {
+  test("a duplicate or out-of-order renewal does not extend the lease", () => {
     const newest = takeGrant(heartbeats(3, 2_000), 3, LEASE_MS);
     expect(takeGrant(newest, 3, 60_000)).toBe(newest);
     expect(takeGrant(newest, 1, 60_000)).toBe(newest);
   });
 
-  test("is not renewed by grants for heartbeats that were never sent, or that are too long ago to be remembered", () => {
+  test("a renewal for a heartbeat that was never sent, or is too old to be remembered, does not extend the lease", () => {
     const lease = heartbeats(REMEMBERED_HEARTBEATS + 1, 1);
     expect(takeGrant(lease, 0, LEASE_MS)).toBe(lease);
     expect(takeGrant(lease, 1, LEASE_MS)).toBe(lease);
@@ -46,14 +46,14 @@ describe("a lease", () => {
     expect(takeGrant(lease, 2, LEASE_MS).grantedSeq).toBe(2);
   });
 
-  test("keeps what is left over a new session, whose grants for the old one's heartbeats are worth nothing", () => {
+  test("a lease keeps its remaining time in a new session, and renewals for the old session's heartbeats are ignored", () => {
     const held = takeGrant(heartbeats(3, 2_000), 2, LEASE_MS);
     const next = beginSession(held);
     expect(next.endsBootMs).toBe(held.endsBootMs);
     expect(takeGrant(next, 3, LEASE_MS)).toBe(next);
   });
 
-  test("never gets shorter, and never lasts longer than its length after the newest heartbeat that was sent", () => {
+  test("a lease never gets shorter and never ends later than one lease duration after the last heartbeat sent", () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant("beat" as const), afterMs: fc.nat(5_000) }),
       fc.record({ kind: fc.constant("grant" as const), seq: fc.nat(30) }),

@@ -1,5 +1,6 @@
-// A control stream in memory between the agent's session and the coordinator's, both real: frames go through the real codec, in order.
-// Either direction can be cut, as a network does it (frames vanish, nobody is told), and frames can be changed on the way.
+// Provides an in-memory control stream between a real agent session and a real coordinator session. Frames pass through
+// the real codec in order. Tests can alter frames or cut either direction, which silently drops frames as a network
+// would.
 
 import { type AgentFrame, type CoordinatorFrame, type Frame } from "../../src/core/protocol/frames.ts";
 import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
@@ -11,7 +12,7 @@ class End<Out extends Frame, In extends Frame> {
   isCut = false;
   closed: string | undefined;
   readonly sent: Out[] = [];
-  /** Changes a frame on its way out. */
+  /** Lets a test change a frame before it is sent. */
   alter: (frame: Out) => Out = (frame) => frame;
   #receive: ((frame: In) => void) | undefined;
   #onClose: (reason: string) => void = () => {};
@@ -50,7 +51,7 @@ class End<Out extends Frame, In extends Frame> {
 
   close(reason: string): void {
     this.end(reason);
-    // what was sent before arrives first
+    // frames that were already sent arrive first
     queueMicrotask(() => this.peer?.end(reason));
   }
 
@@ -66,7 +67,7 @@ export type Link = {
   readonly coordinator: ControlStream & End<CoordinatorFrame, AgentFrame>;
 };
 
-/** Two ends of one stream. */
+/** Creates both ends of a stream. */
 export function createLink(): Link {
   const agent = new End<AgentFrame, CoordinatorFrame>();
   const coordinator = new End<CoordinatorFrame, AgentFrame>();
@@ -75,7 +76,10 @@ export function createLink(): Link {
   return { agent, coordinator };
 }
 
-/** Lets real cryptography come to its end: it answers from other threads, so turns of the loop are given until `check` is true. */
+/**
+ * Yields to the event loop until `check` returns true. Real cryptography needs this because it completes on other
+ * threads.
+ */
 export async function until(what: string, check: () => boolean): Promise<void> {
   for (let turn = 0; turn < 100_000; turn++) {
     if (check()) return;

@@ -1,12 +1,13 @@
-// Who listens on which port, read from the kernel's tables, and whose listening is in the way of whose publishing.
+// Tests reading the listening ports from the kernel's socket tables, which davit uses to detect conflicts with
+// published ports.
 
 import { describe, expect, test } from "vitest";
 import { ListenerReader, parseListeners } from "../../workers/agent/host/listening.ts";
 
 const HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
 
-describe("the kernel's tables", () => {
-  test("listening TCP sockets are told with address, port and inode; connections are not", () => {
+describe("the kernel's socket tables", () => {
+  test("listening TCP sockets are parsed with address, port and inode, and established connections are skipped", () => {
     const table = [
       HEAD,
       "   0: 00000000:0016 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 4711 1 0 100 0 0 10 0",
@@ -20,18 +21,18 @@ describe("the kernel's tables", () => {
     ]);
   });
 
-  test("IPv6's wildcard is any address, too", () => {
+  test("a socket on the IPv6 wildcard address is reported as listening on any address", () => {
     const zeros = "0".repeat(32);
     const line = `   0: ${zeros}:0050 ${zeros}:0000 0A 00000000:00000000 00:00000000 00000000     0        0 9 1`;
     expect(parseListeners(`${HEAD}\n${line}\n`, "tcp")).toEqual([{ port: "80/tcp", address: "any", inode: "9" }]);
   });
 
-  test("IPv4 in the clothes of IPv6 is IPv4", () => {
+  test("an IPv4-mapped IPv6 address is reported as an IPv4 address", () => {
     const line = `   0: 0000000000000000FFFF00000100007F:0050 ${"0".repeat(32)}:0000 0A 0:0 0:0 0 0 0 9 1`;
     expect(parseListeners(`${HEAD}\n${line}\n`, "tcp")).toEqual([{ port: "80/tcp", address: "127.0.0.1", inode: "9" }]);
   });
 
-  test("of this machine are told with their processes, without those that are davit's own", () => {
+  test("the listening sockets of this machine are reported with their processes, except for davit's own ports", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
       const own = { protocol: "tcp", port: server.port, address: "127.0.0.1" };
@@ -45,7 +46,7 @@ describe("the kernel's tables", () => {
     }
   });
 
-  test("an unconnected UDP socket listens", () => {
+  test("an unconnected UDP socket counts as listening", () => {
     const line = "  10: 00000000:0035 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 12 2";
     expect(parseListeners(`${HEAD}\n${line}\n`, "udp")).toEqual([{ port: "53/udp", address: "any", inode: "12" }]);
   });

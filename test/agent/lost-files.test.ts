@@ -1,4 +1,5 @@
-// An agent that lost its files, before a coordinator that knows how far each of its tasks had come: attempts are counted on, and what was over stays so.
+// Tests an agent that lost its state files while the coordinator still has each task's last status. Attempt numbers
+// continue, and finished tasks stay finished.
 
 import { beforeAll, expect, test } from "vitest";
 import type { TaskStatus } from "../../src/core/model/records.ts";
@@ -34,7 +35,7 @@ async function afterTheLoss(
   return { world, side };
 }
 
-test("an attempt that had begun goes on by its number, and what becomes of it is news", async () => {
+test("an agent that lost its files continues a started attempt under the same number, and the coordinator accepts its status", async () => {
   const known = statusOf({ state: "preparing", attempt: 4 });
   const { world, side } = await afterTheLoss(known);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 4, healthy: true });
@@ -43,23 +44,23 @@ test("an attempt that had begun goes on by its number, and what becomes of it is
   if (told !== undefined) expect(mergeStatus(known, told)).toMatchObject({ state: "running", attempt: 4 });
 });
 
-test("a container that went with the files is missed, and another attempt follows", async () => {
+test("an agent that lost its files and a running container starts the next attempt", async () => {
   const { world } = await afterTheLoss(statusOf({ state: "running", containerId: "gone", healthy: true }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5, containerId: "c1" });
 });
 
-test("after an attempt that had failed the next one begins", async () => {
+test("an agent that lost its files starts the next attempt of a task that had failed", async () => {
   const { world } = await afterTheLoss(statusOf({ state: "failed", reason: "exit code 1" }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5 });
 });
 
-test("what was over is not run once more", async () => {
+test("an agent that lost its files does not run a completed task again", async () => {
   const { world } = await afterTheLoss(statusOf({ state: "complete", exitCode: 0, exhausted: true }));
   expect(world.made).toBe(0);
   expect(world.status(1)).toMatchObject({ state: "complete", attempt: 4, exhausted: true });
 });
 
-test("an end that the coordinator knows of stands, however its container looks afterwards", async () => {
+test("an agent that lost its files keeps the final status from the coordinator, even if the exited container suggests a failure", async () => {
   const labels = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(1), "davit.attempt": "4" };
   const ended = {
     id: "old",
@@ -75,7 +76,7 @@ test("an end that the coordinator knows of stands, however its container looks a
   expect([world.made, world.status(1)?.state, world.status(1)?.attempt]).toEqual([0, "complete", 4]);
 });
 
-test("it is known still when the agent ends before it has begun anything", async () => {
+test("the task status received from the coordinator survives an agent restart that happens before the task starts", async () => {
   const world = await agentWith(keys).start();
   const known = statusOf({ attempt: 3 });
   await world.core.held.receive({

@@ -1,5 +1,5 @@
-// The node's network: routes are durable before they are in force, in force before they are acknowledged, and before a container starts.
-// Agent and coordinator's session are real; the part is one that notes what it was handed and fails as told.
+// Tests how a node applies routes. They are saved before they are applied, and applied before they are acknowledged or
+// a container starts. The agent and the coordinator's session are real, and the network controllers are fakes.
 
 import { beforeAll, describe, expect, test } from "vitest";
 import type { EpochChain } from "../../src/core/model/lease.ts";
@@ -65,7 +65,7 @@ function routesOf(sections: Readonly<Record<string, RoutesSection>>): Routes["se
   );
 }
 
-/** A part that notes the services of each view; it fails while `trouble` is set, and takes as long as `hold` says. */
+/** A network controller that records the services of each view. It waits for `hold` and fails while `error` is set. */
 class NotingPart implements NetworkPart {
   readonly name: string;
   readonly applied: (readonly string[])[] = [];
@@ -89,7 +89,7 @@ class NotingPart implements NetworkPart {
   async remove(): Promise<void> {}
 }
 
-/** Notes where it is listened, and who is dialled. */
+/** Records the addresses that the agent listens on and dials. */
 class NotingLinks implements PeerLinks {
   readonly listened: string[] = [];
   readonly dialled: string[] = [];
@@ -125,7 +125,7 @@ async function begun(
   return { world, side };
 }
 
-/** Connects and sends what there is, as `Sessions` does. */
+/** Connects and sends the current routes and assignments, as `Sessions` does. */
 async function connect(world: AgentWorld, side: CoordinatorSide) {
   const { link, opening } = side.connect(world);
   const session = await opening;
@@ -135,7 +135,7 @@ async function connect(world: AgentWorld, side: CoordinatorSide) {
   return { link, session };
 }
 
-/** A second task of the service comes, in the routes and in the work. */
+/** Adds a second task of the service to the routes and to the assignments. */
 function giveSecondTask(side: CoordinatorSide, session: Awaited<ReturnType<typeof connect>>["session"]): void {
   side.revision = 2;
   side.routesVersion = 2;
@@ -146,7 +146,7 @@ function giveSecondTask(side: CoordinatorSide, session: Awaited<ReturnType<typeo
 }
 
 describe("peers of a node", () => {
-  test("hear from it as soon as its mesh is in force, though its kernel refuses the rules", async () => {
+  test("a node connects to its peers as soon as its mesh is set up, even if the kernel refuses the firewall rules", async () => {
     const [mesh, firewall, links] = [new NotingPart("mesh"), new NotingPart("firewall"), new NotingLinks()];
     mesh.trouble = "no interface";
     firewall.trouble = "the kernel says no";
@@ -156,7 +156,7 @@ describe("peers of a node", () => {
     mesh.trouble = undefined;
     await world.clock.advance(1_000);
     expect(links.listened).toContain("10.210.0.1");
-    // and one that comes while it goes on refusing
+    // a node that joins while the firewall still fails is dialled too
     const [node] = MESH.nodes;
     if (node === undefined) throw new Error("the node is in its mesh");
     const nodes = [node, { ...node, nodeId: asId<"node">("m".repeat(25)), number: 2, meshAddress: "10.210.0.2" }];
@@ -169,7 +169,7 @@ describe("peers of a node", () => {
 });
 
 describe("routes on a node", () => {
-  test("are in force before a container starts, and acknowledged with the revision that was looked at", async () => {
+  test("routes are applied before a container starts, and then acknowledged with their revision", async () => {
     const part = new NotingPart("firewall");
     const { world, side } = await begun([part]);
     let release = (): void => {};
@@ -188,7 +188,7 @@ describe("routes on a node", () => {
     expect(part.applied.at(-1)).toEqual(["web"]);
   });
 
-  test("that a task waited for are not named any more when it starts", async () => {
+  test("a task stops reporting that it waits for its network once it is starting", async () => {
     const part = new NotingPart("firewall");
     const { world, side } = await begun([part]);
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -201,7 +201,7 @@ describe("routes on a node", () => {
     expect(world.status(1)).toMatchObject({ state: "starting", reason: "" });
   });
 
-  test("that do not list a task hold it up", async () => {
+  test("a task does not start until the routes list it", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     side.routes = routesOf({ mesh: MESH });
     const { session } = await connect(world, side);
@@ -214,7 +214,7 @@ describe("routes on a node", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("are on the disk before they are acknowledged, and a later revision without news is acknowledged too", async () => {
+  test("routes are saved to disk before they are acknowledged, and a later revision without changes is acknowledged too", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     const { session } = await connect(world, side);
     expect(world.disk.durable.get("routes.json")).toContain('"generation":1');
@@ -223,7 +223,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(7);
   });
 
-  test("fail in words, are tried again, and hold up what is new, not what runs", async () => {
+  test("routes that cannot be applied are reported and retried, and they block new tasks but not running ones", async () => {
     const part = new NotingPart("firewall");
     const { world, side } = await begun([part]);
     const { session } = await connect(world, side);
@@ -244,7 +244,7 @@ describe("routes on a node", () => {
     expect((await world.core.nodeFacts()).networkTrouble).toBeUndefined();
   });
 
-  test("of a door for callers from outside hold up their own acknowledgement alone, however long it takes or fails", async () => {
+  test("a slow or failing ingress delays only the acknowledgement of routes, not the start of tasks", async () => {
     const firewall = new NotingPart("firewall");
     const door = Object.assign(new NotingPart("ingress"), { isForCallers: true as const });
     const { world, side } = await begun([firewall, door]);
@@ -266,7 +266,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(2);
   });
 
-  test("are put in force part by part, the newest at the end", async () => {
+  test("routes are applied by one controller after another, and every controller ends with the newest routes", async () => {
     const [mesh, firewall] = [new NotingPart("mesh"), new NotingPart("firewall")];
     const { world, side } = await begun([mesh, firewall]);
     let release = (): void => {};
@@ -288,7 +288,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(4);
   });
 
-  test("are in force again after a reboot without a coordinator, before anything starts", async () => {
+  test("after a reboot without a coordinator, the saved routes are applied before any container starts", async () => {
     const part = new NotingPart("firewall");
     const { world, side } = await begun([part]);
     await connect(world, side);
@@ -304,7 +304,7 @@ describe("routes on a node", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("are told at the next opening, so that only what differs travels", async () => {
+  test("the agent reports its routes version when a session opens, so only the differences are sent", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     await connect(world, side);
     await world.stop();
@@ -320,8 +320,8 @@ describe("routes on a node", () => {
   });
 });
 
-describe("routes on their way", () => {
-  test("travel in parts that leave room for heartbeats, and are taken over together", async () => {
+describe("the transfer of routes", () => {
+  test("large routes are sent in chunks that leave room for heartbeats, and are applied together", async () => {
     const part = new NotingPart("firewall");
     const { world, side } = await begun([part]);
     const names = Array.from({ length: 400 }, (_, at) => `service-${String(at).padStart(3, "0")}`);
@@ -340,7 +340,7 @@ describe("routes on their way", () => {
     expect(part.applied.every((services) => services.length === 0 || services.length === 400)).toBe(true);
   });
 
-  test("are one change at a time: what is committed meanwhile follows as one", async () => {
+  test("only one routes update is in flight at a time, and changes committed in the meantime follow as one update", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     const { link, session } = await connect(world, side);
     for (let revision = 2; revision < 30; revision++) {
@@ -354,7 +354,7 @@ describe("routes on their way", () => {
     expect(side.routesApplied.at(-1)).toBe(29);
   });
 
-  test("on a base that the node does not have are sent anew, all of them", async () => {
+  test("routes are resent in full if the node does not have the base version of a delta", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     const { link, session } = await connect(world, side);
     link.coordinator.alter = (frame) =>
@@ -370,7 +370,7 @@ describe("routes on their way", () => {
     expect(Object.keys(world.core.routes.sections).sort()).toEqual(["mesh", "service/api"]);
   });
 
-  test("of secrets are never on the disk, and are missing after a reboot", async () => {
+  test("secret sections of routes are never written to disk, so they are missing after a reboot until the coordinator resends them", async () => {
     const { world, side } = await begun([new NotingPart("firewall")]);
     side.routes = { ...side.routes, ...routesOf({ "secret/key": serviceOf("the-secret") }) };
     await connect(world, side);

@@ -1,4 +1,5 @@
-// Tasks that must never run twice, on their node: what renews their lease, and what happens at its end.
+// Tests the task lease on a node, which protects tasks that must never run twice. Covers what renews the lease and what
+// happens when it expires.
 
 import { describe, expect, test } from "vitest";
 import { confirmLease, sendHeartbeat, startLease, takeGrant } from "../../workers/agent/session/lease-keeper.ts";
@@ -6,7 +7,10 @@ import { AgentWorld, workOf } from "./agent-world.ts";
 
 const LEASE_MS = 20_000;
 
-/** A heartbeat that is sent now, and granted at once for the work that the agent holds, or for work that is to come. */
+/**
+ * Sends a heartbeat and renews the lease immediately. The renewal names the given assignments version, by default the
+ * one that the agent has stored.
+ */
 function confirm({ core }: AgentWorld, work = core.held.position): void {
   core.lease.granted(core.lease.heartbeat(), 6_000, work, core.held.position);
 }
@@ -24,8 +28,8 @@ function stops({ engine }: AgentWorld): number {
   return engine.calls.filter((call) => call.startsWith("stopContainer")).length;
 }
 
-describe("a task's own lease", () => {
-  test("counts from the heartbeat whose grant is for work that the node holds", () => {
+describe("the task lease", () => {
+  test("a task lease is renewed only by a renewal that names assignments the node has already stored", () => {
     const work = { epoch: 1, generation: 7 };
     const { lease, seq } = sendHeartbeat(startLease(), 1_000);
     const granted = takeGrant(lease, seq, 6_000, work);
@@ -36,7 +40,7 @@ describe("a task's own lease", () => {
     expect(confirmLease(bare, work).confirmedBootMs, "a grant that names no work").toBe(Number.NEGATIVE_INFINITY);
   });
 
-  test("is not renewed for a task by a grant that overtook the work which ends it", async () => {
+  test("a lease renewal does not restart a task before the assignments that it names have arrived", async () => {
     const world = await started();
     await world.clock.advance(LEASE_MS + 11_000);
     expect(world.engine.running).toEqual([]);
@@ -46,7 +50,7 @@ describe("a task's own lease", () => {
     expect(world.status(1)?.state).not.toBe("running");
   });
 
-  test("ends with the container, and that is no failure; a grant brings it back", async () => {
+  test("an expired task lease stops the container without counting as a failure, and a renewal starts the task again", async () => {
     const world = await started();
     await world.clock.advance(LEASE_MS - 3_000);
     expect(world.engine.running).toHaveLength(1);
@@ -61,7 +65,7 @@ describe("a task's own lease", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, reason: "" });
   });
 
-  test("is over after a reboot, until a coordinator confirms it", async () => {
+  test("after a reboot a task with a lease does not run until a coordinator renews the lease", async () => {
     const world = await started();
     await world.reboot();
     await world.clock.advance(30_000);
@@ -71,7 +75,7 @@ describe("a task's own lease", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("has only its rest after the agent's restart", async () => {
+  test("a task lease keeps only its remaining time after an agent restart", async () => {
     const world = await started();
     await world.clock.advance(10_000);
     await world.stop();
@@ -82,7 +86,7 @@ describe("a task's own lease", () => {
     expect(stops(world)).toBe(1);
   });
 
-  test("ends what drains, too", async () => {
+  test("an expired task lease also stops a task that is draining connections", async () => {
     const world = new AgentWorld();
     world.connections = { openTo: async () => 1, forget: async () => {} };
     await world.start();
@@ -96,7 +100,7 @@ describe("a task's own lease", () => {
     expect(stops(world)).toBe(1);
   });
 
-  test("leaves tasks without one alone", async () => {
+  test("tasks without a task lease keep running when another task's lease expires", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1), workOf(2, { leaseMs: LEASE_MS }));
     confirm(world);

@@ -1,5 +1,5 @@
-// A node's half of the streams between agents, with its peers' halves in the test's hand: tokens and words are real, the network is a pair of
-// queues.
+// Runs one node's end of the streams between agents, while the test plays the peers. Tokens and frames are real, and
+// the network is a pair of queues.
 
 import { beforeAll } from "vitest";
 import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
@@ -21,7 +21,7 @@ export const [SELF, PEER, THIRD] = [1, 2, 3].map((number) => asId<"node">(`n${nu
   NodeId,
 ];
 
-/** By node. */
+/** Key pairs by node ID. */
 export let keys: Readonly<Record<string, IssuerKeyPair>>;
 beforeAll(async () => {
   keys = { [SELF]: await createIssuerKey(), [PEER]: await createIssuerKey(), [THIRD]: await createIssuerKey() };
@@ -117,7 +117,7 @@ export function endpoint(id: NodeId, number: number, standing: Standing = "in"):
   return { taskId: taskId(number), nodeId: id, address: `10.210.${number}.9`, slot: number, weight: 100, standing };
 }
 
-/** A node whose peers are told what to say. */
+/** A node whose peers are scripted by the test. */
 export class PeerWorld {
   readonly clock = new FakeClock();
   readonly links = new TestLinks();
@@ -159,7 +159,7 @@ export class PeerWorld {
     this.peers.follow(mesh);
   }
 
-  /** Connects from an address; gives the speaker's end. */
+  /** Connects to the node from an address and returns the peer's end of the stream. */
   async connect(from = "10.210.0.2"): Promise<Queue> {
     const [mine, theirs] = queues();
     this.links.accept(mine, from);
@@ -172,7 +172,7 @@ export class PeerWorld {
     return one === undefined ? undefined : this.peers.standingOf(one);
   }
 
-  /** A stream of the peer that is proved, and said this. */
+  /** Returns an authenticated stream of PEER that has reported these tasks as ready. */
   async spoken(...ready: readonly number[]): Promise<Queue> {
     const stream = await this.connect();
     stream.send({ type: "speak", token: await tokenOf(PEER, { challenge: this.nonceOf(stream) }) });
@@ -195,13 +195,15 @@ export function heard(stream: Queue): number {
   return (stream.peer?.sent ?? []).filter(({ type }) => type === "heard").length;
 }
 
-/** A token as a speaker makes it, but for these claims. */
+/** Creates a valid peer token, with `claims` overriding the defaults. */
 export function tokenOf(by: NodeId, claims: Partial<Claims>): Promise<string> {
   const iat = 1_000;
   return signerOf(by).sign({ iss: by, sub: by, aud: SELF, scope: "peer:ready", iat, exp: iat + 60, ...claims });
 }
 
-/** The same claims, by the same key, with another challenge: all but one thing is right. */
+/**
+ * Signs a token's claims again with the same key but another challenge, so that a test token has exactly one defect.
+ */
 export async function resigned(token: string, challenge: string): Promise<string> {
   const claims = JSON.parse(Buffer.from(token.split(".")[1] ?? "", "base64url").toString()) as Claims;
   const { kid } = JSON.parse(Buffer.from(token.split(".")[0] ?? "", "base64url").toString()) as {

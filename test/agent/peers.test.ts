@@ -1,4 +1,5 @@
-// Streams between agents, as the listener judges them: who may speak, of what, and how much.
+// Tests how the listening agent checks streams from peers: who may connect, which tasks they may report on, and how
+// much they may send.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { taskId } from "./agent-world.ts";
@@ -11,15 +12,15 @@ beforeEach(() => {
   world = new PeerWorld();
 });
 
-describe("who may speak", () => {
-  test("is who signs the listener's challenge with the key that the routes tell of the node", async () => {
+describe("peer authentication", () => {
+  test("a peer is accepted if it signs the listener's challenge with the key that the routes list for its node", async () => {
     await world.begin();
     await world.spoken();
     expect(world.standing(2)).toBe("waiting");
     expect(world.changes).toBe(1);
   });
 
-  test("is nobody else: a stranger's key, another node's, another listener, scope or challenge are cut", async () => {
+  test("a peer stream is closed if its token is malformed or replayed, or has the wrong key, node, audience or scope", async () => {
     await world.begin();
     const first = await world.connect();
     const challenge = world.nonceOf(first);
@@ -44,7 +45,7 @@ describe("who may speak", () => {
     expect(world.changes).toBe(0);
   });
 
-  test("is no address that is not a peer's, and nobody before it proved itself", async () => {
+  test("a peer stream is closed if it comes from an unknown address or sends a report before it authenticates", async () => {
     await world.begin();
     const stranger = await world.connect("10.210.0.77");
     expect(stranger.peer?.closed).toBe("not a peer");
@@ -54,7 +55,7 @@ describe("who may speak", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("is a node only for as long as it is in the routes, with that key", async () => {
+  test("a peer is accepted only while the routes list its node with the same key", async () => {
     await world.begin();
     const stream = await world.spoken();
     world.follow(nodeOf(SELF, 1), nodeOf(THIRD, 3));
@@ -66,7 +67,7 @@ describe("who may speak", () => {
     expect(await offered(again, await tokenOf(PEER, { challenge: world.nonceOf(again) }))).toBeDefined();
   });
 
-  test("says it in time: a stream without a proof is cut", async () => {
+  test("a peer stream that does not authenticate in time is closed", async () => {
     await world.begin();
     const stream = await world.connect();
     await world.clock.advance(6_000);
@@ -74,8 +75,8 @@ describe("who may speak", () => {
   });
 });
 
-describe("what a peer says", () => {
-  test("hides and shows its own tasks, and nobody else's", async () => {
+describe("readiness reports of peers", () => {
+  test("a peer's report changes the readiness of its own tasks only", async () => {
     await world.begin();
     const stream = await world.spoken(2, 3, 99);
     world.endpoints = [endpoint(SELF, 1), endpoint(PEER, 2), endpoint(PEER, 4, "waiting"), endpoint(THIRD, 3)];
@@ -85,21 +86,21 @@ describe("what a peer says", () => {
     expect([2, 4, 3].map((number) => world.standing(number))).toEqual(["in", "waiting", "in"]);
   });
 
-  test("never shows what is withdrawn", async () => {
+  test("a peer's report cannot make a deregistered endpoint ready again", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2, "out")];
     await world.spoken(2);
     expect(world.standing(2)).toBe("out");
   });
 
-  test("wakes nobody when it changes nothing", async () => {
+  test("a peer's report that changes nothing triggers no update", async () => {
     await world.begin();
     const stream = await world.spoken(2);
     for (let round = 0; round < 10; round++) await world.say(stream, 2);
     expect(world.changes).toBe(0);
   });
 
-  test("is cut when it is too often, too much, or in another form", async () => {
+  test("a peer stream is closed if its messages are too frequent, too large or malformed", async () => {
     await world.begin();
     const often = await world.spoken(2);
     for (let round = 0; round < 100; round++) await world.say(often, 2);
@@ -122,7 +123,7 @@ describe("what a peer says", () => {
     expect(world.standing(3)).toBe("in");
   });
 
-  test("comes by one stream: the newest counts, and more than a few are not listened to", async () => {
+  test("a peer's newest stream replaces its older one, and only a few streams per peer may be open", async () => {
     await world.begin();
     const old = await world.spoken(2);
     await world.spoken();
@@ -136,7 +137,7 @@ describe("what a peer says", () => {
   });
 });
 
-/** Sends a token, waits for what becomes of it; gives why the stream was closed. */
+/** Sends a token, waits until the listener closes the stream and returns the reason. */
 async function offered(stream: Queue, token: string): Promise<string | undefined> {
   stream.send({ type: "speak", token });
   await until("the listener has cut the stream", () => stream.peer?.closed !== undefined);

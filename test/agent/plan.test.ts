@@ -1,5 +1,5 @@
-// The agent's planner as a function: whatever is remembered and found, planning comes to rest, states only grow within an attempt, and
-// nobody else's containers are touched. And the same of the whole agent under a storm of faults.
+// Property tests of the agent's planner. For any stored state and any containers, planning converges, states only
+// advance within an attempt, and foreign containers are left alone. The whole agent is also tested under random faults.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -115,7 +115,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     nowMs: NOW_MS,
   }));
 
-/** The input after a plan's runs were taken over, with nothing done yet. */
+/** Returns the input with the plan's task records applied, but none of its operations executed. */
 function taken(input: PlanInput, plan: ReturnType<typeof planAgent>): PlanInput {
   const runs = new Map(input.runs);
   for (const run of plan.runs) runs.set(run.status.id, run);
@@ -130,8 +130,8 @@ function expectForward(before: TaskStatus | undefined, after: TaskStatus): void 
     expect(stateRank(after.state), `${before.state} → ${after.state}`).toBeGreaterThanOrEqual(stateRank(before.state));
 }
 
-describe("a plan", () => {
-  test("comes to rest: taking over what it says a few times leaves nothing to change, and the same operations", () => {
+describe("the agent's planner", () => {
+  test("the agent's plan converges: after its record changes are applied a few times, it changes no more records and stays the same", () => {
     fc.assert(
       fc.property(anyInput, (first) => {
         let input = first;
@@ -150,7 +150,7 @@ describe("a plan", () => {
     );
   });
 
-  test("acts on containers of this cluster's tasks only, one operation a subject, and never on what is busy", () => {
+  test("the agent's plan touches only this cluster's containers, has one operation per subject and skips busy subjects", () => {
     fc.assert(
       fc.property(anyInput, fc.subarray([...NUMBERS]), (input, busyNumbers) => {
         const busy = new Set(busyNumbers.map((number) => `task/${taskId(number)}`));
@@ -165,7 +165,7 @@ describe("a plan", () => {
     );
   });
 
-  test("never makes a container beside one that is up for the same task, nor for a task that is to end", () => {
+  test("the agent's plan never creates or starts a container for a task that already has a running one or should stop", () => {
     fc.assert(
       fc.property(anyInput, (input) => {
         for (const operation of planAgent(input).operations) {
@@ -184,7 +184,7 @@ describe("a plan", () => {
     );
   });
 
-  test("without work nothing is done and nothing forgotten, whatever is found", () => {
+  test("the agent's plan is empty without assignments, whatever containers exist", () => {
     fc.assert(
       fc.property(anyInput, (input) => {
         expect(planAgent({ ...input, node: undefined })).toMatchObject({ operations: [], runs: [], forget: [] });
@@ -236,7 +236,7 @@ class Storm {
         break;
       }
       case "desire":
-        // as the coordinator does it: an ending is never taken back
+        // like the coordinator, never move a desired state backwards
         if (DESIRED.indexOf(fault.desired) < DESIRED.indexOf(this.desired(fault.number))) return;
         this.#desired.set(fault.number, fault.desired);
         await this.#giveAll();
@@ -281,8 +281,8 @@ class Storm {
   }
 }
 
-describe("the agent in a storm", () => {
-  test("whatever comes, a task has one container at most, its states only grow, and at the end all is as the work says", async () => {
+describe("the agent under random faults", () => {
+  test("under random faults each task has at most one running container, its state only advances, and the agent converges to its assignments", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(anyFault, { maxLength: 25 }), async (faults) => {
         const storm = new Storm();

@@ -1,11 +1,12 @@
-// Tasks that are prepared and start later: the agent makes their containers while the tasks that they replace still run.
+// Tests tasks that are prepared now and started later. The agent creates their containers while the tasks that they
+// replace are still running.
 
 import { expect, test } from "vitest";
 import { AgentWorld, IMAGE, taskId, workOf } from "./agent-world.ts";
 
 const PORT = { published: 8080, target: 80, protocol: "tcp" } as const;
 
-test("a task that is only to be prepared gets its container, also over a restart of the agent, and starts when it is told to", async () => {
+test("a prepare-only task gets its container, keeps it across an agent restart and starts when it is told to", async () => {
   const world = await new AgentWorld().start();
   await world.give(workOf(1, { onlyPrepare: true }));
   await world.clock.advance(60_000);
@@ -20,7 +21,7 @@ test("a task that is only to be prepared gets its container, also over a restart
   expect(world.made).toBe(1);
 });
 
-test("the port of the task that it replaces does not keep a task from being prepared", async () => {
+test("a task can be prepared while the task that it replaces still uses the same host port", async () => {
   const world = await new AgentWorld().start();
   await world.give(workOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
@@ -30,7 +31,7 @@ test("the port of the task that it replaces does not keep a task from being prep
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
 });
 
-test("an image that is not there fails the preparation with its reason, and is tried again", async () => {
+test("a missing image fails a task's preparation with that reason, and the preparation is retried", async () => {
   const world = await new AgentWorld([]).start();
   await world.give(workOf(1, { onlyPrepare: true }));
   await world.clock.advance(100);
@@ -41,7 +42,7 @@ test("an image that is not there fails the preparation with its reason, and is t
   expect([world.status(1)?.state, world.engine.running]).toEqual(["ready", []]);
 });
 
-test("a prepared container that somebody removes is made again and is no failure; one that is not needed any more goes", async () => {
+test("a prepared container is recreated without a failure if it is removed outside davit, and deleted when its task shuts down", async () => {
   const world = await new AgentWorld().start();
   await world.give(workOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
@@ -55,7 +56,7 @@ test("a prepared container that somebody removes is made again and is no failure
   expect(world.core.runs.all.has(taskId(1))).toBe(true);
 });
 
-test("a task that was prepared before a reboot and fails after its start has failed, and was not ended by the reboot", async () => {
+test("a task that was prepared before a reboot and crashes after its start counts as failed, not as interrupted by the reboot", async () => {
   const world = await new AgentWorld().start();
   await world.give(workOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
@@ -69,7 +70,7 @@ test("a task that was prepared before a reboot and fails after its start has fai
   expect([status?.interrupted, status?.reason]).toEqual([undefined, "exit code 137: ended by SIGKILL"]);
 });
 
-test("a prepared task starts as soon as the one before it has ended, without another word of the coordinator", async () => {
+test("a prepared task starts as soon as its predecessor has ended, without another message from the coordinator", async () => {
   const world = await new AgentWorld().start();
   await world.give(workOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
@@ -77,7 +78,7 @@ test("a prepared task starts as soon as the one before it has ended, without ano
   await world.give(workOf(1, { hostPorts: [PORT] }), next);
   await world.clock.advance(60_000);
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
-  // between two attempts it has not ended: it is still to run
+  // between two attempts the predecessor has not ended, because it should still run
   world.engine.exit("c1", 1);
   await world.clock.advance(100);
   expect(world.engine.running).toEqual([]);
@@ -87,7 +88,7 @@ test("a prepared task starts as soon as the one before it has ended, without ano
   await world.clock.advance(2_000);
   expect(world.status(1)?.state).toBe("shutdown");
   expect(world.status(2)).toMatchObject({ state: "running", attempt: 1, healthy: true });
-  // it goes on as any other when its turn has come
+  // once started, it is restarted like any other task
   world.engine.exit("c2", 1);
   await world.clock.advance(5_000);
   expect(world.status(2)).toMatchObject({ state: "running", attempt: 2 });
@@ -98,7 +99,7 @@ test("a prepared task starts as soon as the one before it has ended, without ano
   expect(world.status(2)?.state).toBe("running");
 });
 
-test("an agent that restarts while the task before a prepared one stops lets it stop first", async () => {
+test("an agent that restarts while a predecessor is stopping starts the prepared task only after that stop", async () => {
   const world = await new AgentWorld().start();
   world.engine.stubborn.add(IMAGE);
   await world.give(workOf(1), workOf(2, { onlyPrepare: true }));

@@ -1,4 +1,4 @@
-// The standard gRPC health check, against a real gRPC server on this machine's loopback address.
+// Tests the standard gRPC health check against a real gRPC server on the loopback address.
 
 import { type AddressInfo, createServer } from "node:net";
 import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData, status } from "@grpc/grpc-js";
@@ -9,7 +9,7 @@ import { FakeEngine } from "../fakes/fake-engine.ts";
 import { taskId } from "./agent-world.ts";
 
 const LONG_NAME = "shop.".repeat(40);
-/** Which `ServingStatus` each service has: 1 is SERVING, 2 is NOT_SERVING. */
+/** The `ServingStatus` of each service: 1 is SERVING, 2 is NOT_SERVING. */
 const STATES = new Map([
   ["", 1],
   ["shop.Orders", 1],
@@ -64,11 +64,14 @@ function probe(service: string, at = port, timeoutMs = 10_000) {
   return runner.probe({ containerId: "c1", taskId: taskId(1), address: "127.0.0.1", health });
 }
 
-test.each(["", "shop.Orders", LONG_NAME])("a server that serves '%s' is healthy", async (service) => {
-  expect(await probe(service)).toEqual({ ok: true, answer: "" });
-});
+test.each(["", "shop.Orders", LONG_NAME])(
+  "a gRPC health check passes for a server that serves '%s'",
+  async (service) => {
+    expect(await probe(service)).toEqual({ ok: true, answer: "" });
+  },
+);
 
-test("one that does not serve, or does not know the service, is not, and the answer says so", async () => {
+test("a gRPC health check fails with the server's answer if the service is not serving or is unknown", async () => {
   const of = (service: string): string => `gRPC health check on port ${port} of ${service}`;
   expect(await probe("shop.Stock")).toEqual({ ok: false, answer: `${of("shop.Stock")}: NOT_SERVING` });
   expect(await probe("shop.Nobody")).toEqual({
@@ -77,7 +80,7 @@ test("one that does not serve, or does not know the service, is not, and the ans
   });
 });
 
-test("what is no gRPC server fails the check, whatever it does with the connection", async () => {
+test("a gRPC health check fails against a port that speaks another protocol, stays silent or is closed", async () => {
   const talking = createServer((socket) => void socket.on("error", () => undefined).end("220 mail.example\r\n"));
   const silent = createServer((socket) => void socket.on("error", () => undefined));
   for (const other of [talking, silent]) {

@@ -1,4 +1,4 @@
-// When a container is probed and what the answers add up to, on a clock that is moved by hand.
+// Tests when a container is probed and how the results determine its health, using a fake clock.
 
 import { expect, test } from "vitest";
 import type { HealthSpec } from "../../src/core/model/service-spec.ts";
@@ -24,7 +24,7 @@ type Watched = {
   isUp: boolean;
 };
 
-/** A prober on one container; `at` collects when it was probed, in milliseconds after its start. */
+/** Starts a prober for one container. `at` collects the probe times, in milliseconds since the start. */
 function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
   const clock = new FakeClock();
   const startMs = clock.bootMs();
@@ -46,7 +46,7 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
   return watched;
 }
 
-test("a container that is up at once is known to be after 10 ms, and then probed at its interval", async () => {
+test("a container that is up immediately is healthy after 10 ms and is then probed at its interval", async () => {
   const watched = watch({}, true);
   await watched.clock.advance(10);
   expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: true, answer: "" });
@@ -55,7 +55,7 @@ test("a container that is up at once is known to be after 10 ms, and then probed
   expect(watched.verdicts, "only a change wakes the agent").toBe(1);
 });
 
-test("until the first success it is looked at soon, and then so often that it is found at most a quarter late", async () => {
+test("until its first success a network probe repeats quickly, so that it detects a started container at most 25 % late", async () => {
   const watched = watch({ retries: 100 });
   await watched.clock.advance(8_000);
   const early = watched.at.filter((at) => at < 4_000);
@@ -68,7 +68,7 @@ test("until the first success it is looked at soon, and then so often that it is
   expect(late.map((at) => at - first)).toEqual([2_000]);
 });
 
-test("a command, which costs a process in the container, is run at doubling distances", async () => {
+test("a command probe, which costs a process in the container, runs at doubling intervals during startup", async () => {
   const watched = watch({ retries: 100, probe: { kind: "command", argv: ["true"] } });
   await watched.clock.advance(8_000);
   expect(watched.at.map((at, index) => at - (watched.at[index - 1] ?? 0))).toEqual([
@@ -76,7 +76,7 @@ test("a command, which costs a process in the container, is run at doubling dist
   ]);
 });
 
-test("early failures do not count: it takes as many regular ones as `retries` says", async () => {
+test("failures of the extra early probes do not count, so a container needs `retries` regular failures to become unhealthy", async () => {
   const watched = watch();
   await watched.clock.advance(5_149);
   expect(watched.prober.verdicts.get("c1")).toBeUndefined();
@@ -84,7 +84,7 @@ test("early failures do not count: it takes as many regular ones as `retries` sa
   expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: false, answer: "connection refused" });
 });
 
-test("a command fails once in each interval until its first success, however often it is run: databases take their time", async () => {
+test("until its first success a command probe counts at most one failure per interval, so that slow databases can start", async () => {
   const probe = { kind: "shell", command: "pg_isready" } as const;
   const watched = watch({ probe });
   await watched.clock.advance(29_900);
@@ -98,7 +98,7 @@ test("a command fails once in each interval until its first success, however oft
   expect(patient.prober.verdicts.get("c1")?.healthy).toBe(false);
 });
 
-test("failures within the start period do not count, a success in it does", async () => {
+test("probe failures during the start period do not count, but a success does", async () => {
   const watched = watch({ startPeriodMs: 60_000 });
   await watched.clock.advance(59_000);
   expect(watched.prober.verdicts.size).toBe(0);
@@ -107,7 +107,7 @@ test("failures within the start period do not count, a success in it does", asyn
   expect(watched.prober.verdicts.get("c1")?.healthy).toBe(true);
 });
 
-test("after a success failures count even within the start period, and one success forgets them", async () => {
+test("after a first success, probe failures count even during the start period, and one success resets the count", async () => {
   const watched = watch({ startPeriodMs: 600_000 }, true);
   await watched.clock.advance(100);
   watched.isUp = false;
@@ -122,7 +122,7 @@ test("after a success failures count even within the start period, and one succe
   expect(watched.prober.verdicts.get("c1")?.healthy).toBe(false);
 });
 
-test("a container that is watched no longer is probed no longer, and has no verdict", async () => {
+test("a container that is no longer watched is not probed and has no health result", async () => {
   const watched = watch({}, true);
   await watched.clock.advance(100);
   watched.prober.sync([]);
@@ -131,7 +131,7 @@ test("a container that is watched no longer is probed no longer, and has no verd
   expect(watched.prober.verdicts.size).toBe(0);
 });
 
-test("an answer that comes after the container was taken from the watch changes nothing", async () => {
+test("a probe result is ignored if it arrives after the container is no longer watched", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<{ ok: boolean; answer: string }>();
   const prober = new Prober({ probe: () => promise }, clock, () => {});
@@ -143,7 +143,7 @@ test("an answer that comes after the container was taken from the watch changes 
   expect(prober.verdicts.size).toBe(0);
 });
 
-test("a health check that the agent does not know makes a task neither healthy nor unhealthy, and says what to do", async () => {
+test("an unknown kind of health check leaves a task neither healthy nor unhealthy, and the reason suggests an upgrade", async () => {
   const world = await new AgentWorld().start();
   const probe = { kind: "semaphore" } as unknown as HealthSpec["probe"];
   await world.give(workOf(1, { health: { ...HEALTH, probe } }));

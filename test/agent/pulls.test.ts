@@ -1,4 +1,5 @@
-// Pulls: the login that an engine is sent, and what its answers mean. The texts are those of Docker's own source, 20.10 to 29, and of registries.
+// Tests image pulls: the registry login that is sent to the engine, and how pull errors are classified. The error texts
+// come from Docker's source (20.10 to 29) and from registries.
 
 import { afterEach, describe, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
@@ -9,26 +10,29 @@ let engine: SocketEngine | undefined;
 
 afterEach(() => engine?.stop());
 
-/** The login as Docker reads it: base64url whose length is a multiple of four, or nothing. */
+/** Decodes the login header as Docker does: it must be padded base64url. Returns undefined otherwise. */
 function readAsDocker(header: string): unknown {
   return /^(?:[\w-]{4})*(?:[\w-]{2}==|[\w-]{3}=)?$/.test(header)
     ? JSON.parse(Buffer.from(header, "base64url").toString())
     : undefined;
 }
 
-describe("the login to a registry", () => {
-  test.each(["p", "pw", "pw3", "pass", "pässword/+?"])("reaches the engine with the password %s", async (password) => {
-    const headers: string[] = [];
-    engine = await startSocketEngine((request) => {
-      headers.push(request.headers.get("x-registry-auth") ?? "");
-      return new Response('{"status":"Pull complete"}\n');
-    });
-    const docker = new DockerEngine(engine.socketPath);
-    await docker.pullImage("registry.lab:5000/web:v1", { username: "ci", password }, () => {});
-    expect(headers.map(readAsDocker)).toEqual([{ username: "ci", password, serveraddress: "registry.lab:5000" }]);
-  });
+describe("the registry login", () => {
+  test.each(["p", "pw", "pw3", "pass", "pässword/+?"])(
+    "a registry login with the password %s reaches the engine intact",
+    async (password) => {
+      const headers: string[] = [];
+      engine = await startSocketEngine((request) => {
+        headers.push(request.headers.get("x-registry-auth") ?? "");
+        return new Response('{"status":"Pull complete"}\n');
+      });
+      const docker = new DockerEngine(engine.socketPath);
+      await docker.pullImage("registry.lab:5000/web:v1", { username: "ci", password }, () => {});
+      expect(headers.map(readAsDocker)).toEqual([{ username: "ci", password, serveraddress: "registry.lab:5000" }]);
+    },
+  );
 
-  test("names Docker Hub by the address that the engine knows", async () => {
+  test("a Docker Hub login uses the server address that the engine expects", async () => {
     const headers: string[] = [];
     engine = await startSocketEngine((request) => {
       headers.push(request.headers.get("x-registry-auth") ?? "");
@@ -40,7 +44,7 @@ describe("the login to a registry", () => {
   });
 });
 
-test("an error that comes in the middle of a pull is told, in its older and its newer form", async () => {
+test("an error in the middle of a pull is reported, in Docker's older and newer format", async () => {
   const said = "error from registry: denied";
   for (const line of [{ error: said }, { errorDetail: { message: said } }, { error: said, errorDetail: {} }]) {
     engine = await startSocketEngine(() => new Response(`{"status":"Pulling from web"}\n${JSON.stringify(line)}\n`));
@@ -51,9 +55,9 @@ test("an error that comes in the middle of a pull is told, in its older and its 
   }
 });
 
-describe("an answer to a pull", () => {
+describe("pull errors", () => {
   test.each([
-    // the registry wants a login, or does not have it and will not say so
+    // the registry requires a login, or hides that it does not have the image
     ["registry_denied", "pull access denied for web, repository does not exist or may require 'docker login'"],
     [
       "registry_denied",
@@ -72,7 +76,7 @@ describe("an answer to a pull", () => {
     ["image_not_found", "repository registry.lab/web not found: name unknown: repository name not known to registry"],
     ["image_not_found", 'failed to resolve reference "docker.io/library/web:v9": docker.io/library/web:v9: not found'],
     ["image_not_found", "no matching manifest for linux/arm64/v8 in the manifest list entries"],
-    // the registry does not deliver now
+    // the registry is temporarily unavailable
     ["registry_unreachable", "Get https://10.0.0.1:5000/v2/: dial tcp 10.0.0.1:5000: connect: no route to host"],
     ["registry_unreachable", 'Get "https://registry.lab/v2/": net/http: TLS handshake timeout'],
     ["registry_unreachable", 'Get "https://registry.lab/v2/": EOF'],
@@ -91,7 +95,7 @@ describe("an answer to a pull", () => {
     // something is wrong on this host
     ["failed", "failed to register layer: write /usr/bin/web: no space left on device"],
     ["failed", "failed to register layer: mkdir /usr/bin: permission denied"],
-  ])("is %s: %s", (fault, message) => {
+  ])("a pull error is classified as %s: %s", (fault, message) => {
     expect(pullFaultOf(message)).toBe(fault);
   });
 });

@@ -1,4 +1,5 @@
-// When a task without a health check gets connections: once it listens on its ports, or after a while all the same.
+// Tests when a task without a health check becomes ready for connections: once it listens on its ports, or after a
+// timeout.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -23,7 +24,7 @@ function sockets(...places: readonly string[]): readonly Listening[] {
   });
 }
 
-/** A task that others call at a port of its own. */
+/** Returns the assignment fields of a task that receives traffic on a port, by default port 80. */
 function isCalled(changes: Partial<AwaitedPorts> = {}): Partial<TaskWork> {
   return { awaits: { called: [80], declared: [], ...changes } };
 }
@@ -41,18 +42,18 @@ describe("the ports that a task must listen on", () => {
     ...more,
   });
 
-  test("are those that are published or have an ingress route, and no UDP ports", () => {
+  test("a task must listen on its published ports and the ports of its ingress routes, but not on UDP ports", () => {
     const ports = [port(443), port(80, { mode: "host" }), port(53, { protocol: "udp" })];
     const ingress = [{ host: "a.example", path: "/", port: 8080, protocol: "http", tls: "off" }] as never;
     expect(awaitedPorts(spec({ ports }, { ingress }))).toEqual({ called: [80, 443, 8080], declared: [] });
   });
 
-  test("of a service that falls asleep include those that wake it, which nobody may ever listen on", () => {
+  test("the wake ports of a service that scales to zero count only as declared ports, because the task may never listen on them", () => {
     const scale = { min: 0, idleMs: 60_000, ports: [80, 9000] };
     expect(awaitedPorts(spec({ ports: [port(80)] }, { scale }))).toEqual({ called: [80], declared: [9000] });
   });
 
-  test("are those of expose where no other is known, and the template stays as it is", () => {
+  test("ports from expose are awaited only if no other port is known, and they do not change the task template", () => {
     const exposing = withExposed(spec({}), [9001, 9000, 9001]);
     expect(awaitedPorts(exposing)).toEqual({ called: [], declared: [9000, 9001] });
     expect(exposing.template).toEqual(spec({}).template);
@@ -69,18 +70,18 @@ describe("the ports that a task must listen on", () => {
     ["a health check", spec({ health: { ...template().health, probe: { kind: "tcp", port: 80 } } })],
     ["the host's network", spec({ container: { ...template().container, networkMode: "host" } })],
     ["a job", spec({}, { mode: { kind: "global-job" } })],
-  ])("are none with %s", (_, given) => {
+  ])("no ports are awaited for a service with %s", (_, given) => {
     expect(awaitedPorts(given)).toBeUndefined();
   });
 });
 
-describe("what the sockets of a container say", () => {
-  test("all ports that others call are enough, whatever else the image declares", () => {
+describe("readiness from a container's listening sockets", () => {
+  test("a container is ready when it listens on all ports that receive traffic, whatever other ports its image declares", () => {
     expect(judgeListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, answer: "" });
     expect(judgeListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
   });
 
-  test("some of them, or only declared ones that are missing, hold a task up for 10 s and say nothing", () => {
+  test("a container that listens on only some required ports, or lacks only declared ones, waits up to 10 s without a warning", () => {
     const late = { ok: false, answer: "", excusedMs: 10_000 };
     expect(judgeListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
     expect(judgeListening(listen([], [5671, 5672]), sockets())).toEqual(late);
@@ -91,13 +92,16 @@ describe("what the sockets of a container say", () => {
     [sockets("127.0.0.1:80"), "port 80 listens only on the container's loopback address"],
     [sockets("00000000000000000000000001000000:443"), "port 443 listens only on the container's loopback address"],
     [sockets("000080FE000000000000000001000000:80"), "port 80 listens only on an IPv6 address"],
-  ])("none of them has a minute, and is told why nobody reaches it: %#", (found, words) => {
-    const judged = judgeListening(listen([80, 443]), found);
-    expect(judged).toMatchObject({ ok: false, excusedMs: 60_000 });
-    expect(judged.answer).toContain(words);
-  });
+  ])(
+    "a container that is reachable on none of its required ports waits up to a minute and gets an explanation: %#",
+    (found, words) => {
+      const judged = judgeListening(listen([80, 443]), found);
+      expect(judged).toMatchObject({ ok: false, excusedMs: 60_000 });
+      expect(judged.answer).toContain(words);
+    },
+  );
 
-  test("one more listening port never makes a container less ready", () => {
+  test("an additional listening port never makes a container less ready", () => {
     const number = fc.integer({ min: 1, max: 6 });
     const numbers = fc.uniqueArray(number, { maxLength: 4 });
     const place = fc.tuple(fc.constantFrom("any", "127.0.0.1", "10.0.0.2", "0".repeat(31) + "1"), number);
@@ -116,7 +120,7 @@ describe("what the sockets of a container say", () => {
     );
   });
 
-  test("are read from the kernel: those of this process's network, and none of a process that has ended", () => {
+  test("listening sockets are read from the network namespace of a process, and there are none for a process that has exited", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
       const found = listeningIn(process.pid).find(({ port }) => port === `${server.port}/tcp`);
@@ -128,10 +132,10 @@ describe("what the sockets of a container say", () => {
   });
 });
 
-describe("a task", () => {
+describe("readiness of a task without a health check", () => {
   const closed = { ok: false, answer: "nothing listens on port 80", excusedMs: 60_000 };
 
-  test("is ready as soon as it listens, however long that takes, and is then looked at no more", async () => {
+  test("a task is ready as soon as it listens on its port, and is not checked again afterwards", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.give(workOf(1, isCalled()));
@@ -146,14 +150,14 @@ describe("a task", () => {
     expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
   });
 
-  test("that listens at once is ready within a moment, not after a second", async () => {
+  test("a task that listens immediately is ready within 20 ms", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, isCalled()));
     await world.clock.advance(20);
     expect(world.status(1)?.healthy).toBe(true);
   });
 
-  test("that listens nowhere is ready after a minute, with a warning that stays when the agent restarts", async () => {
+  test("a task that listens on no port is ready after a minute, with a warning that survives an agent restart", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.give(workOf(1, isCalled()));
@@ -170,7 +174,7 @@ describe("a task", () => {
     expect(world.status(1), "it listens by now").toMatchObject({ healthy: true, reason: "" });
   });
 
-  test("of an image that declares ports waits for them, and one without any port runs for its settle time", async () => {
+  test("a task waits for the ports that its image declares, and a task without any port waits for its minimum ready time", async () => {
     const world = await new AgentWorld().start();
     world.engine.declaredPorts.set(workOf(1).container.image, [6379]);
     world.probes.set(taskId(1), { ok: false, answer: "", excusedMs: 10_000 });
@@ -186,7 +190,7 @@ describe("a task", () => {
     expect(world.status(2)?.healthy).toBe(true);
   });
 
-  test("whose container ends before it listens has its whole time again in the next attempt", async () => {
+  test("a task whose container exits before it listens gets the full timeout again in the next attempt", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.give(workOf(1, isCalled()));
@@ -197,7 +201,7 @@ describe("a task", () => {
     expect(world.status(1)?.healthy).toBeUndefined();
   });
 
-  test("that somebody restarts behind davit's back is looked at in its new process", async () => {
+  test("a container that is restarted outside davit gets the full timeout again to listen in its new process", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.give(workOf(1, isCalled()));

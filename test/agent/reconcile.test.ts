@@ -1,4 +1,5 @@
-// What the agent does for a task before it runs, end to end over an engine in memory: images, volumes, ports, and keeping its hands off.
+// Tests end to end, with an in-memory engine, how the agent prepares a task's image, volumes and ports. Also tests that
+// it leaves foreign containers alone.
 
 import { describe, expect, test } from "vitest";
 import type { TaskWork, VolumeWork } from "../../src/core/model/work.ts";
@@ -17,8 +18,8 @@ function withImage(image: string, pullPolicy: "missing" | "always" | "never" = "
   return { container: { ...workOf(1).container, image, pullPolicy } };
 }
 
-describe("starting", () => {
-  test("a task's container is made on the bridge with the labels that find it again, and counts as healthy after its settle time", async () => {
+describe("task start", () => {
+  test("a task's container is created on the bridge with identifying labels and is healthy after its minimum ready time", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1));
     const [container] = world.engine.running;
@@ -35,7 +36,7 @@ describe("starting", () => {
     expect(world.status(1)).toMatchObject({ state: "running", healthy: true });
   });
 
-  test("looking again at tasks that run writes nothing and tells nothing", async () => {
+  test("reconciling running tasks again causes no disk writes and no status changes for them", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1), workOf(2));
     await world.clock.advance(2_000);
@@ -47,7 +48,7 @@ describe("starting", () => {
     expect(world.disk.writes - writes, "the work, and the new task's refusal").toBeLessThanOrEqual(4);
   });
 
-  test("waits while another container of ours has the address: a node that was called dead comes back with what it ran", async () => {
+  test("a task waits while another davit container has its address, as when a node that was declared dead returns with its old containers", async () => {
     const world = await new AgentWorld().start();
     const next = { ...workOf(2), address: workOf(1).address };
     await world.give(workOf(1));
@@ -60,7 +61,7 @@ describe("starting", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
   });
 
-  test("nothing is touched before the agent was given work once", async () => {
+  test("the agent touches no container before it receives its first assignments", async () => {
     const world = new AgentWorld();
     world.engine.adopt({
       id: "old",
@@ -74,7 +75,7 @@ describe("starting", () => {
     expect(world.engine.running.map((container) => container.id)).toEqual(["old"]);
   });
 
-  test("a container of ours that no work names is stopped and removed; foreign ones are never touched", async () => {
+  test("a davit container without an assignment is stopped and removed, and foreign containers are never touched", async () => {
     const world = new AgentWorld();
     const base = { imageId: "", state: "running" } as const;
     const ours = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(9), "davit.attempt": "1" };
@@ -98,7 +99,7 @@ describe("starting", () => {
 });
 
 describe("images", () => {
-  test("an image that is on the node never waits for a registry", async () => {
+  test("a task whose image is already on the node starts without contacting a registry", async () => {
     const world = new AgentWorld();
     world.engine.isRegistryDown = true;
     await world.start();
@@ -107,7 +108,7 @@ describe("images", () => {
     expect(world.engine.calls.filter((call) => call.startsWith("pullImage"))).toEqual([]);
   });
 
-  test("an image that is missing is pulled once for all tasks that wait for it, with its registry's login", async () => {
+  test("a missing image is pulled once for all tasks that need it, with the login for its registry", async () => {
     const world = new AgentWorld([]);
     world.engine.registryImages.add(IMAGE);
     await world.start();
@@ -119,7 +120,7 @@ describe("images", () => {
     expect([...world.disk.durable.values()].join(), "logins are for tmpfs only").not.toContain("secret");
   });
 
-  test("with policy always the registry is asked at the first attempt only, and a dead one does not stop a present image", async () => {
+  test("with pull policy always, only the first attempt pulls, and a local image is used if the registry is down", async () => {
     const world = new AgentWorld();
     world.engine.isRegistryDown = true;
     await world.start();
@@ -135,24 +136,27 @@ describe("images", () => {
     ["missing", false, "image nope:v1 was not found: check its name and tag, or push it"],
     ["never", false, "image nope:v1 is not on n1, and its pull policy is never"],
     ["missing", true, "image nope:v1 is not on n1, and cannot be pulled: dial tcp: no route to host"],
-  ] as const)("policy %s, registry down %s: the task is rejected in words", async (policy, isDown, words) => {
-    const world = await new AgentWorld().start();
-    world.engine.isRegistryDown = isDown;
-    await world.give(workOf(1, withImage("nope:v1", policy)));
-    expect(world.status(1)).toMatchObject({ state: "rejected", reason: words });
-    expect(world.made).toBe(0);
-  });
+  ] as const)(
+    "a task with a missing image is rejected with a clear message (pull policy %s, registry down: %s)",
+    async (policy, isDown, words) => {
+      const world = await new AgentWorld().start();
+      world.engine.isRegistryDown = isDown;
+      await world.give(workOf(1, withImage("nope:v1", policy)));
+      expect(world.status(1)).toMatchObject({ state: "rejected", reason: words });
+      expect(world.made).toBe(0);
+    },
+  );
 });
 
 describe("volumes", () => {
-  test("a new volume is made before its container", async () => {
+  test("a new volume is created before its container", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { volumes: [VOLUME] }));
     const calls = world.engine.calls.filter((call) => /^create(Volume|Container)/.test(call));
     expect(calls.map((call) => call.split(" ")[0])).toEqual(["createVolume", "createContainer"]);
   });
 
-  test("a volume whose data was here and is gone rejects the task in words, and no empty one is made", async () => {
+  test("a task is rejected with a clear message if its volume has disappeared from the node, and no empty volume is created", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { volumes: [{ ...VOLUME, mustExist: true }] }));
     await world.clock.advance(300_000);
@@ -161,7 +165,7 @@ describe("volumes", () => {
     expect(world.status(1)?.reason).toContain("volume shop_data is gone from n1, where its data was");
   });
 
-  test("a volume that vanishes between two attempts is noticed by the second", async () => {
+  test("a volume that disappears between two attempts causes the second attempt to be rejected", async () => {
     const world = await new AgentWorld().start();
     const mustExist = { ...VOLUME, mustExist: true };
     world.engine.volumes.add("shop_data");
@@ -173,7 +177,7 @@ describe("volumes", () => {
     expect(world.engine.volumes.size).toBe(0);
   });
 
-  test("an external volume is never made by davit", async () => {
+  test("davit never creates an external volume, and rejects the task if it is missing", async () => {
     const world = await new AgentWorld().start();
     await world.give(workOf(1, { volumes: [{ ...VOLUME, external: true }] }));
     expect(world.status(1)).toMatchObject({
@@ -187,7 +191,7 @@ describe("volumes", () => {
 describe("host ports", () => {
   const hostPorts = [{ published: 8080, target: 80, protocol: "tcp" }] as const;
 
-  test("a port that a stranger holds rejects the task and names the stranger", async () => {
+  test("a task is rejected if a foreign process uses its host port, and the reason names that process", async () => {
     const world = await new AgentWorld().start();
     world.portOwners.set("8080/tcp", "nginx (pid 7)");
     await world.give(workOf(1, { hostPorts }));
@@ -197,7 +201,7 @@ describe("host ports", () => {
     });
   });
 
-  test("a port that another task of ours still holds is waited for", async () => {
+  test("a task waits for a host port that another davit task still uses", async () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
     await world.give(workOf(1, { hostPorts }));
@@ -209,12 +213,12 @@ describe("host ports", () => {
     expect(world.status(2)).toMatchObject({ state: "running" });
   });
 
-  test("a port that another task of ours holds on all addresses is waited for on each of them", async () => {
+  test("a task waits for a host port on one address while another davit task uses that port on all addresses", async () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
     const everywhere = [{ ...hostPorts[0], hostIp: "0.0.0.0" }];
     await world.give(workOf(1, { hostPorts: everywhere }));
-    // the engine's proxy listens for the container, and belongs to nobody that the agent knows
+    // docker-proxy listens for the container, and the agent cannot link that process to a task
     world.portOwners.set("8080/tcp", "docker-proxy (pid 9)");
     await world.give(
       workOf(1, { hostPorts: everywhere, desired: "shutdown" }),

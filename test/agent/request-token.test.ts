@@ -1,4 +1,5 @@
-// Which tokens open the agent's logs and terminals: judged by the issuer's time as it was last told, never by the node's own clock.
+// Tests which tokens give access to the agent's logs and terminals. Expiry is checked against the issuer's last
+// reported time, never against the node's wall clock.
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
@@ -38,8 +39,8 @@ function nodeAt(clock: FakeClock): RequestContext {
   return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newest: EPOCH, issuerTime };
 }
 
-describe("a request's token", () => {
-  test("by the issuer, for this node, this use, this epoch and in time is taken", async () => {
+describe("request tokens", () => {
+  test("the agent accepts an unexpired request token from the issuer for this node, scope and epoch", async () => {
     expect(await checkRequest(nodeAt(new FakeClock()), await tokenOf(), "agent:logs")).toMatchObject({ aud: NODE_ID });
   });
 
@@ -49,12 +50,12 @@ describe("a request's token", () => {
     ["of an earlier epoch", { epoch: 3 }, "unauthenticated", "another epoch"],
     ["of another start with the same number", { epochNonce: "x" }, "unauthenticated", "another epoch"],
     ["that has expired", { exp: ISSUER_MS / 1_000 - 10 }, "unauthenticated", "expired"],
-  ])("%s is refused", async (_, claims, code, words) => {
+  ])("the agent refuses a request token %s", async (_, claims, code, words) => {
     const checking = checkRequest(nodeAt(new FakeClock()), await tokenOf(claims), "agent:logs");
     await expect(checking).rejects.toMatchObject({ code, message: expect.stringContaining(words) });
   });
 
-  test("by a stranger, or changed on the way, is refused", async () => {
+  test("the agent refuses a request token that is signed with an unknown key, altered or unsigned", async () => {
     const node = nodeAt(new FakeClock());
     const strange = await tokenOf({}, await createIssuerKey());
     await expect(checkRequest(node, strange, "agent:logs")).rejects.toMatchObject({ code: "unauthenticated" });
@@ -66,7 +67,7 @@ describe("a request's token", () => {
     await expect(checkRequest(node, unsigned, "agent:exec")).rejects.toMatchObject({ code: "unauthenticated" });
   });
 
-  test("expires as time passes on the node, though its wall clock is set back", async () => {
+  test("a request token expires with elapsed time, even if the node's wall clock is set back", async () => {
     const clock = new FakeClock();
     const node = nodeAt(clock);
     const token = await tokenOf();
@@ -78,7 +79,7 @@ describe("a request's token", () => {
     await expect(checkRequest(node, token, "agent:logs")).rejects.toThrow("expired");
   });
 
-  test("must wait until a coordinator has spoken, so that an old one is not taken after a restart", async () => {
+  test("the agent refuses request tokens until a coordinator has sent its time, so that an old token is not accepted after a restart", async () => {
     const node = { ...nodeAt(new FakeClock()), issuerTime: new IssuerTime(new FakeClock()) };
     await expect(checkRequest(node, await tokenOf(), "agent:logs")).rejects.toMatchObject({ code: "not_yet" });
   });

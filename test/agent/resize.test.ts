@@ -1,4 +1,5 @@
-// Limits that change while a container runs: the engine is asked once, the container stays, and what it refuses is told and left alone.
+// Tests changing the resource limits of a running container. The engine is asked once and the container keeps running.
+// A refusal is reported and not retried.
 
 import { describe, expect, test } from "vitest";
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
@@ -28,7 +29,7 @@ async function running(): Promise<AgentWorld> {
 }
 
 describe("new limits for a running container", () => {
-  test("are given to it once, in the same attempt, and the version that it has is told", async () => {
+  test("new limits are applied once to the running container, in the same attempt, and the status reports their version", async () => {
     const world = await running();
     const [before] = world.engine.running;
     expect(world.status(1)).toMatchObject({ limitsOf: 1, healthy: true });
@@ -41,7 +42,7 @@ describe("new limits for a running container", () => {
     expect(updates(world)).toHaveLength(1);
   });
 
-  test("that are the same ask the engine nothing: only what is reserved may have changed", async () => {
+  test("a new version with unchanged limits causes no container update", async () => {
     const world = await running();
     await world.give(workOf(1, limited(0.5, 64, 2)));
     await world.clock.advance(1_000);
@@ -49,7 +50,7 @@ describe("new limits for a running container", () => {
     expect(updates(world)).toEqual([]);
   });
 
-  test("that the engine refuses are told with the reason, not asked for again, and given to the next attempt", async () => {
+  test("new limits that the engine refuses are reported with the reason, not retried, and applied to the next attempt", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "failed", "the kernel would not");
     await world.give(workOf(1, limited(1, 128, 2)));
@@ -68,7 +69,7 @@ describe("new limits for a running container", () => {
     expect("unresizedTo" in (world.status(1) ?? {})).toBe(false);
   });
 
-  test("whose outcome is not known are not taken for the old ones when those are wanted back", async () => {
+  test("after a limits update times out, a return to the old limits updates the container again", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "timeout", "no answer in time");
     await world.give(workOf(1, limited(1, 128, 2)));
@@ -83,7 +84,7 @@ describe("new limits for a running container", () => {
     expect(world.status(1)).toMatchObject({ limitsOf: 1, attempt: 1 });
   });
 
-  test("are asked for again while the engine is away, and after a restart of the agent in the middle", async () => {
+  test("a limits update is retried after an engine outage and an agent restart, and not repeated once it has succeeded", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "unreachable", "no engine");
     await world.give(workOf(1, limited(1, 128, 2)));
@@ -103,7 +104,7 @@ describe("new limits for a running container", () => {
   });
 });
 
-test("the engine is told swap with memory, and no limit of processes as minus one", () => {
+test("a limits update sends the swap limit together with the memory limit, and -1 for unlimited processes", () => {
   const reservations = { cpus: 0, memoryBytes: 32 * MIB, generic: {} };
   expect(renderUpdateBody({ limits: { cpus: 1.5, memoryBytes: 64 * MIB, pids: 0 }, reservations }, undefined)).toEqual({
     NanoCpus: 1_500_000_000,

@@ -1,4 +1,4 @@
-// Whether an ended attempt is followed by another, and when: the restart policy as a function.
+// Tests the restart policy: whether and when an attempt that ended is followed by another one.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -13,7 +13,7 @@ const RUN = firstRun(taskId(1), "boot-1", NOW_MS - 1_000);
 const POLICY: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };
 const FAILED: Ended = { policy: POLICY, isJob: false, succeeded: false, interrupted: false, nowMs: NOW_MS };
 
-describe("an attempt that ended", () => {
+describe("the restart policy", () => {
   type Row = readonly [string, Partial<Ended>, Partial<RestartPolicy>, "again" | "no more"];
   const rows: readonly Row[] = [
     ["failed", {}, { condition: "any" }, "again"],
@@ -27,18 +27,18 @@ describe("an attempt that ended", () => {
     ["was interrupted", { interrupted: true }, { condition: "none" }, "again"],
     ["was interrupted as a job", { interrupted: true, isJob: true }, { condition: "none" }, "no more"],
   ];
-  test.each(rows)("%s (%j) under %j gets: %s", (_, ended, policy, verdict) => {
+  test.each(rows)("for an attempt that %s (%j) the restart policy %j decides: %s", (_, ended, policy, verdict) => {
     const decision = decideRetry(RUN, { ...FAILED, ...ended, policy: { ...POLICY, ...policy } });
     expect("exhausted" in decision ? "no more" : "again").toBe(verdict);
   });
 
-  test("by the host's doing is followed at once and counts for nothing", () => {
+  test("an attempt that the host interrupted is retried immediately and does not count against the limit", () => {
     const tried: TaskRun = { ...RUN, streak: 5, retriedAtMs: [NOW_MS - 2, NOW_MS - 1] };
     const policy = { ...POLICY, maxAttempts: 1 };
     expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({ retryAtMs: NOW_MS, streak: 0 });
   });
 
-  test("waits twice as long each time, up to a minute, and starts afresh after one that lasted", () => {
+  test("the restart delay doubles up to a minute and resets after an attempt that ran long enough", () => {
     let run = RUN;
     const waits: number[] = [];
     for (let failure = 0; failure < 9; failure++) {
@@ -52,7 +52,7 @@ describe("an attempt that ended", () => {
     expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, streak: 1 });
   });
 
-  test("counts against the most attempts within the window only", () => {
+  test("only attempts within the restart window count against the maximum", () => {
     const policy = { ...POLICY, maxAttempts: 2, windowMs: 60_000 };
     const spread: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 90_000, NOW_MS - 30_000] };
     const close: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 40_000, NOW_MS - 30_000] };
@@ -61,7 +61,7 @@ describe("an attempt that ended", () => {
     expect(decideRetry(spread, { ...FAILED, policy: { ...policy, windowMs: 0 } })).toMatchObject({ exhausted: true });
   });
 
-  test("never spins: from the second failure in a row on there is a wait, whatever the policy", () => {
+  test("every restart from the second consecutive failure on is delayed, whatever the policy", () => {
     fc.assert(
       fc.property(fc.nat(5_000), fc.integer({ min: 1, max: 1_000 }), (delayMs, streak) => {
         const decision = decideRetry({ ...RUN, streak }, { ...FAILED, policy: { ...POLICY, delayMs } });

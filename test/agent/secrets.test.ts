@@ -1,4 +1,5 @@
-// Secrets on a node: fetched from the coordinator, sealed on the disk, shown to containers in memory, and gone with the last task that has them.
+// Tests secrets on a node. The agent fetches them from the coordinator, stores them encrypted on disk, gives them to
+// containers from memory and deletes them with the last task that uses them.
 
 import { beforeAll, expect, test } from "vitest";
 import type { SecretMount } from "../../src/core/model/mounts.ts";
@@ -45,7 +46,7 @@ async function running(world: AgentWorld): Promise<void> {
 
 const onDisk = (world: AgentWorld): string => [...world.disk.durable.entries()].flat().join();
 
-test("a container is shown a file in memory, and the disk has the value only sealed", async () => {
+test("a secret is mounted from an in-memory file and stored on disk only in encrypted form", async () => {
   const world = await agentWith(keys).start();
   await give(world, sideOf(world), having({ mounts: [MOUNT] }));
   await running(world);
@@ -57,7 +58,7 @@ test("a container is shown a file in memory, and the disk has the value only sea
   for (const form of [PLANTED, btoa(`${PLANTED}\n`)]) expect(onDisk(world)).not.toContain(form);
 });
 
-test("a variable has the value without its last line break, and nothing that the agent keeps has it", async () => {
+test("a secret in an environment variable loses its trailing newline and is never stored on disk in plain text", async () => {
   const world = await agentWith(keys).start();
   const secretEnv = [{ variable: "PASSWORD", secret: "db", value: ID }];
   await give(world, sideOf(world), having({ secretEnv, env: { MODE: "x" } }));
@@ -66,7 +67,7 @@ test("a variable has the value without its last line break, and nothing that the
   expect(onDisk(world)).not.toContain(PLANTED);
 });
 
-test("after a reboot without the coordinator the container has its secret again", async () => {
+test("a container gets its secret again after a reboot, without the coordinator", async () => {
   const world = await agentWith(keys).start();
   await give(world, sideOf(world), having({ mounts: [MOUNT] }));
   await running(world);
@@ -77,7 +78,7 @@ test("after a reboot without the coordinator the container has its secret again"
   expect(world.disk.volatile.get(`secrets/${ID}.440.7.0`)).toBe(`${PLANTED}\n`);
 });
 
-test("a container that was made before a reboot, and starts after it, has its secret", async () => {
+test("a container that was created before a reboot and starts after it gets its secret", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
   await give(world, side, having({ mounts: [MOUNT] }, { onlyPrepare: true }));
@@ -89,7 +90,7 @@ test("a container that was made before a reboot, and starts after it, has its se
   expect([world.made, world.disk.volatile.get(`secrets/${ID}.440.7.0`)]).toEqual([1, `${PLANTED}\n`]);
 });
 
-test("a value goes from disk and memory once no task is to run with it", async () => {
+test("a secret is deleted from disk and memory once no running task needs it", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
   await give(world, side, having({ mounts: [MOUNT] }));
@@ -100,7 +101,7 @@ test("a value goes from disk and memory once no task is to run with it", async (
   expect(world.core.held.tasks.size).toBe(1);
 });
 
-test("without the key of the node the secret is fetched again", async () => {
+test("a secret is fetched again if the node's encryption key has changed", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
   const work = having({ mounts: [MOUNT] });

@@ -1,5 +1,5 @@
-// The agent's session against the coordinator's, both real, with real keys: who is obeyed, what is durable before it acts, what survives
-// clocks that jump and networks that swallow.
+// Tests the real agent session against the real coordinator session, with real keys. Covers authentication, epochs,
+// what is saved before the agent acts, clock jumps and dropped frames.
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { createIssuerKey } from "../../src/auth/keys.ts";
@@ -35,7 +35,7 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
-test("the next part of large assignments waits while the stream is full", async () => {
+test("the next chunk of large assignments is not sent while the stream is full", async () => {
   const { world, side, link, session } = await connected();
   session.sendWork();
   await until("the agent has work", () => world.core.held.position !== undefined);
@@ -55,8 +55,8 @@ test("the next part of large assignments waits while the stream is full", async 
   expect(world.core.held.position?.generation).toBe(2);
 });
 
-describe("who is obeyed", () => {
-  test("an opening by the issuer is answered with the node's own signature, and the agent holds a lease", async () => {
+describe("session authentication", () => {
+  test("a session opens with a valid issuer token and the node's signature, and the agent then holds a lease", async () => {
     const { world, side } = await connected();
     await world.clock.advance(10);
     expect(world.core.isConnected).toBe(true);
@@ -70,7 +70,7 @@ describe("who is obeyed", () => {
     ["a token that answers another challenge", { challenge: "old" }, "another challenge"],
     ["a token without an epoch", { epoch: undefined }, "names no epoch"],
   ];
-  test.each(tampered)("%s is refused, and nothing of it is kept", async (_, claims, words) => {
+  test.each(tampered)("the agent refuses to open a session with %s and stores no epoch", async (_, claims, words) => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
     side.tamper = (honest) => JSON.parse(JSON.stringify({ ...honest, ...claims })) as Claims;
@@ -79,7 +79,7 @@ describe("who is obeyed", () => {
     expect(world.disk.durable.has("epoch.json")).toBe(false);
   });
 
-  test("a token signed by a stranger's key is refused", async () => {
+  test("the agent refuses a session token that is signed with an unknown key", async () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
     side.signedBy = await createIssuerKey();
@@ -89,7 +89,7 @@ describe("who is obeyed", () => {
     expect(world.core.isConnected).toBe(false);
   });
 
-  test("an agent that is not the one that joined is not believed", async () => {
+  test("the coordinator refuses an agent whose key differs from the one that joined", async () => {
     const stranger = { ...keys, agent: await createIssuerKey() };
     const world = await agentWith(stranger).start();
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
@@ -98,7 +98,7 @@ describe("who is obeyed", () => {
     expect(side.heard).toEqual([]);
   });
 
-  test("a recorded opening is worth nothing in another session", async () => {
+  test("the agent refuses an open frame that is replayed from another session", async () => {
     const { world, link } = await connected();
     const recorded = link.coordinator.sent.find((frame) => frame.type === "open");
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
@@ -109,7 +109,7 @@ describe("who is obeyed", () => {
     expect(world.core.isConnected, "the session that was open stays").toBe(true);
   });
 
-  test("work, grants and goodbyes before the opening change nothing", async () => {
+  test("assignments and lease renewals that arrive before the handshake change nothing", async () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
     const { link, opening } = side.connect(world, (made) => {
@@ -124,7 +124,7 @@ describe("who is obeyed", () => {
     expect(world.disk.durable.has("work.json")).toBe(false);
   });
 
-  test("a coordinator that connects and says nothing is let go after ten seconds", async () => {
+  test("the agent disconnects a coordinator that sends nothing for ten seconds after connecting", async () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, CHAIN, new FakeClock());
     const { link } = side.connect(world, (made) => {
@@ -136,7 +136,7 @@ describe("who is obeyed", () => {
 });
 
 describe("the chain of epochs", () => {
-  test("a restarted coordinator, whose chain goes on, is obeyed; the pair is on the disk before the answer leaves", async () => {
+  test("the agent accepts a restarted coordinator that extends the epoch chain, and saves the new epoch before it answers", async () => {
     const { world } = await connected();
     expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
     const next = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
@@ -168,18 +168,21 @@ describe("the chain of epochs", () => {
       ],
     ],
   ];
-  test.each(forks)("a coordinator with %s is refused as forked history, and the true one stays", async (_, chain) => {
-    const { world } = await connected();
-    const copy = new CoordinatorSide(keys, chain, world.clock);
-    await expect(copy.connect(world).opening).rejects.toMatchObject({ code: "forked_history" });
-    expect(copy.forked).toHaveLength(1);
-    expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
-    expect(world.core.isConnected).toBe(true);
-    await world.clock.advance(60_000);
-    expect(world.core.lease.isHeld, "beats and grants went on").toBe(true);
-  });
+  test.each(forks)(
+    "a coordinator with %s is refused as forked history, and the current session continues",
+    async (_, chain) => {
+      const { world } = await connected();
+      const copy = new CoordinatorSide(keys, chain, world.clock);
+      await expect(copy.connect(world).opening).rejects.toMatchObject({ code: "forked_history" });
+      expect(copy.forked).toHaveLength(1);
+      expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
+      expect(world.core.isConnected).toBe(true);
+      await world.clock.advance(60_000);
+      expect(world.core.lease.isHeld, "beats and grants went on").toBe(true);
+    },
+  );
 
-  test("what was obeyed is remembered over restarts of the agent", async () => {
+  test("the agent remembers the accepted epoch across a restart", async () => {
     const { world } = await connected();
     await world.stop();
     await world.start();
@@ -187,7 +190,7 @@ describe("the chain of epochs", () => {
     await expect(copy.connect(world).opening).rejects.toMatchObject({ code: "forked_history" });
   });
 
-  test("a newer session ends the older one, and a heartbeat of the older renews nothing any more", async () => {
+  test("a newer session replaces the older one, which is closed as superseded", async () => {
     const { world, side, link } = await connected();
     await world.clock.advance(10);
     const newer = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
@@ -199,8 +202,8 @@ describe("the chain of epochs", () => {
   });
 });
 
-describe("keys", () => {
-  test("a rotated key travels with an opening by the old one and is known after a restart", async () => {
+describe("issuer keys", () => {
+  test("a rotated issuer key arrives in a handshake signed with the old key, and replaces it even across an agent restart", async () => {
     const { world, side } = await connected();
     const rotated = await createIssuerKey();
     side.issuer = rotated;
@@ -216,8 +219,8 @@ describe("keys", () => {
   });
 });
 
-describe("work", () => {
-  test("it arrives, runs, and is told of as applied once it has come to rest", async () => {
+describe("assignments", () => {
+  test("assignments arrive, their task runs, and the agent then reports them as applied", async () => {
     const { world, side, session } = await connected();
     side.sections = sectionsOf([NODE, workOf(1)]);
     side.revision = 7;
@@ -228,7 +231,7 @@ describe("work", () => {
     expect(side.applied.at(-1)).toBe(7);
   });
 
-  test("it is not told of as applied while a task of it still waits", async () => {
+  test("assignments are not reported as applied while one of their tasks is still waiting", async () => {
     const { world, side, session } = await connected();
     const hostPorts = [{ published: 8080, target: 80, protocol: "tcp" }] as const;
     world.engine.stubborn.add(IMAGE);
@@ -246,7 +249,7 @@ describe("work", () => {
     expect(side.applied.at(-1)).toBe(8);
   });
 
-  test("a task that is to go before anything of it was made is told as gone", async () => {
+  test("a task that is removed before its container was created is reported as gone", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, workOf(1, { desired: "remove" })]);
     session.sendWork();
@@ -254,7 +257,7 @@ describe("work", () => {
     expect(link.agent.sent).toContainEqual({ type: "observe", tasks: [], gone: [taskId(1)] });
   });
 
-  test("a change travels as the sections that changed, and the rest is not touched", async () => {
+  test("a change of assignments sends only the changed sections and leaves other tasks untouched", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, workOf(1), workOf(2)]);
     session.sendWork();
@@ -271,7 +274,7 @@ describe("work", () => {
     expect(world.made).toBe(2);
   });
 
-  test("work that does not fit what the agent holds is asked for anew, all of it", async () => {
+  test("the agent requests all assignments again if a delta does not match its stored version", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, workOf(1)]);
     let spoilt = 0;
@@ -286,7 +289,7 @@ describe("work", () => {
     expect(world.status(1)?.state).toBe("running");
   });
 
-  test("work of an earlier epoch is ignored: a stopped coordinator's last word comes too late", async () => {
+  test("the agent ignores late assignments from an earlier epoch", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, workOf(1)]);
     session.sendWork();
@@ -297,7 +300,7 @@ describe("work", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("an agent that comes back holds its work, and is sent only what changed meanwhile", async () => {
+  test("a restarted agent keeps its assignments and receives only what changed in the meantime", async () => {
     const { world, side, session } = await connected();
     side.sections = sectionsOf([NODE, workOf(1)]);
     session.sendWork();
@@ -315,9 +318,9 @@ describe("work", () => {
   });
 });
 
-describe("clocks and cuts", () => {
+describe("clock jumps and network cuts", () => {
   test.each([HOUR_MS, -HOUR_MS])(
-    "a wall clock that steps by %i ms on either side loses no session and no task",
+    "a wall clock jump of %i ms on either side ends no session and no task",
     async (step) => {
       const world = await agentWith(keys).start();
       const theirs = new FakeClock();
@@ -351,7 +354,7 @@ describe("clocks and cuts", () => {
     expect(world.core.lease.isHeld).toBe(true);
   });
 
-  test("when grants are swallowed the lease ends six seconds after the last granted heartbeat was sent, whatever else is heard", async () => {
+  test("without valid renewals the lease expires six seconds after the last acknowledged heartbeat, even if other frames arrive", async () => {
     const { world, side, session, link } = await connected();
     await world.clock.advance(2_010);
     const lastGranted = world.core.lease.endsBootMs;
@@ -368,16 +371,19 @@ describe("clocks and cuts", () => {
     expect(world.engine.running.length, "tasks go on without a lease").toBeGreaterThan(0);
   });
 
-  test.each([{ epoch: 3 }, { nonce: "x" }])("a grant of another start (%j) renews nothing", async (other) => {
-    const { world, link } = await connected();
-    await world.clock.advance(10);
-    const { endsBootMs } = world.core.lease;
-    link.coordinator.alter = (frame) => (frame.type === "grant" ? { ...frame, ...other } : frame);
-    await world.clock.advance(4_000);
-    expect(world.core.lease.endsBootMs).toBe(endsBootMs);
-  });
+  test.each([{ epoch: 3 }, { nonce: "x" }])(
+    "a lease renewal from another coordinator epoch (%j) is ignored",
+    async (other) => {
+      const { world, link } = await connected();
+      await world.clock.advance(10);
+      const { endsBootMs } = world.core.lease;
+      link.coordinator.alter = (frame) => (frame.type === "grant" ? { ...frame, ...other } : frame);
+      await world.clock.advance(4_000);
+      expect(world.core.lease.endsBootMs).toBe(endsBootMs);
+    },
+  );
 
-  test("when the agent's own frames are swallowed its lease ends, too", async () => {
+  test("the lease expires when the agent's own frames are dropped", async () => {
     const { world, link, side } = await connected();
     await world.clock.advance(10);
     link.agent.isCut = true;
@@ -387,7 +393,7 @@ describe("clocks and cuts", () => {
     expect(world.core.lease.isHeld).toBe(false);
   });
 
-  test("after a restart of the agent only the rest of its lease counts, after a reboot none", async () => {
+  test("the lease keeps its remaining time after an agent restart and is lost after a reboot", async () => {
     const { world } = await connected();
     await world.clock.advance(10);
     const endsBootMs = world.core.lease.endsBootMs;

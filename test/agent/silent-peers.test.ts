@@ -1,4 +1,5 @@
-// What counts when a peer says nothing, and what a node says itself.
+// Tests how a node decides on the readiness of a silent peer's endpoints, and what the node publishes about its own
+// tasks.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { createVerifier } from "../../src/auth/verifier.ts";
@@ -13,7 +14,7 @@ beforeEach(() => {
   world = new PeerWorld();
 });
 
-/** The first peer that the node speaks to, which has asked for a proof and got an answer. */
+/** Sends a challenge as the first peer that the node dialled, and waits for the node's answer. */
 async function challenged(): Promise<{ readonly stream: Queue; readonly frames: { readonly type: string }[] }> {
   const [stream] = world.links.dialled;
   if (stream === undefined) throw new Error("it speaks to its peers");
@@ -27,7 +28,7 @@ async function challenged(): Promise<{ readonly stream: Queue; readonly frames: 
 describe("a peer that falls silent", () => {
   const SILENCE_MS = 4 * PEER_INTERVAL_MS;
 
-  test("has its endpoints tried; what answers stays, what does not is hidden after two attempts and back with the first answer", async () => {
+  test("a silent peer's endpoints are probed, become not ready after two failed probes and ready again after one success", async () => {
     await world.begin();
     await world.spoken(2);
     world.endpoints = [endpoint(PEER, 2)];
@@ -43,7 +44,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("is tried at once again only when it is silent: while it speaks it knows best", async () => {
+  test("a peer's endpoints are not probed while that peer keeps reporting", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     world.links.isThere = false;
@@ -56,7 +57,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("is not shown any more by what it said, and hidden for ten seconds, or for as long as no coordinator is there", async () => {
+  test("a silent peer's ready report expires at once, but its not-ready report lasts ten seconds or until a coordinator is connected", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting")];
     await world.spoken(4);
@@ -71,7 +72,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("after the routes hid its task, which its last word still shows for a moment, is hidden once that counts no more", async () => {
+  test("an endpoint that the routes mark as not ready stays ready only until the silent peer's last report expires", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     await world.spoken(2);
@@ -82,7 +83,7 @@ describe("a peer that falls silent", () => {
     expect([world.standing(2), world.changes]).toEqual(["waiting", 1]);
   });
 
-  test("is tried a bounded number of endpoints at a time, each in its turn", async () => {
+  test("a silent peer's endpoints are probed in limited batches until all have been covered", async () => {
     await world.begin();
     world.endpoints = Array.from({ length: 150 }, (_, at) => ({ ...endpoint(PEER, 2), address: `10.210.2.${at}` }));
     await world.clock.advance(SILENCE_MS);
@@ -93,8 +94,8 @@ describe("a peer that falls silent", () => {
   });
 });
 
-describe("the own node", () => {
-  test("judges its own tasks by what it sees, and by the routes until it has looked", async () => {
+describe("the local node", () => {
+  test("a node takes the readiness of its own tasks from its own observation, and from the routes until it has one", async () => {
     await world.begin();
     expect(world.standing(1)).toBe("in");
     world.ready = new Set();
@@ -105,7 +106,7 @@ describe("the own node", () => {
     expect(world.standing(1)).toBe("in");
   });
 
-  test("says to each peer which of its tasks are ready, at once when that changes, and again and again", async () => {
+  test("a node reports its ready tasks to a peer right after a change and periodically, and merges bursts of changes", async () => {
     await world.begin();
     const { stream, frames } = await challenged();
     const token = (frames[0] as { readonly token?: string }).token ?? "";
@@ -126,7 +127,7 @@ describe("the own node", () => {
     expect(frames.length - before).toBeGreaterThanOrEqual(2);
   });
 
-  test("knows when its peers have heard of a change, and waits no longer than it is told for one that does not answer", async () => {
+  test("a node can wait until its peers acknowledge a change, and stops waiting at the timeout", async () => {
     await world.begin();
     const { stream, frames } = await challenged();
     stream.send({ type: "heard" });
@@ -141,7 +142,7 @@ describe("the own node", () => {
     expect(waited).toEqual(["short", "long"]);
   });
 
-  test("opens a stream again that ends, is refused, or is not answered", async () => {
+  test("a node reopens a peer stream that closes, is refused or gets no answer", async () => {
     await world.begin(nodeOf(SELF, 1), nodeOf(PEER, 2));
     world.links.dialled[0]?.close("gone");
     await world.clock.advance(400);

@@ -1,4 +1,5 @@
-// An engine on a real unix socket that answers `/_ping` as engines do, and everything else as a test says.
+// Provides a fake engine on a real Unix socket. It answers `/_ping` like Docker and passes all other requests to the
+// test.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,13 +7,13 @@ import { join } from "node:path";
 
 export type SocketEngine = {
   readonly socketPath: string;
-  /** Cuts what it still answers, and answers no more. */
+  /** Aborts open responses and stops accepting requests. */
   readonly kill: () => Promise<void>;
-  /** The same, and leaves nothing behind. */
+  /** Like `kill`, and also deletes the socket's folder. */
   readonly stop: () => Promise<void>;
 };
 
-/** Starts it; whoever does so stops it. */
+/** Starts the engine. The caller must stop it. */
 export async function startSocketEngine(answer: (request: Request) => Response): Promise<SocketEngine> {
   const folder = await mkdtemp(join(tmpdir(), "davit-engine-"));
   const socketPath = join(folder, "engine.sock");

@@ -1,4 +1,5 @@
-// How a node gets the cluster's stored images: from the coordinator, from its peers, or not at all.
+// Tests how a node gets the cluster's stored images from the coordinator or from its peers, and what happens if neither
+// has them.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +18,7 @@ import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog as log } from "../fakes/silent-log.ts";
 import { classicFiles, digestOf, layerOf, pieces, tarOf, whole } from "../images/archives.ts";
 
-/** An engine that keeps the archives it was given. */
+/** A fake engine that keeps the archives that it loads. */
 class Engine {
   readonly images = new Map<string, EngineImage & { bytes: Uint8Array }>();
   inspectImage = async (name: string) => this.images.get(name);
@@ -64,7 +65,7 @@ function lonelyNode(assigned: string[] = []) {
   return { engine, clock, asked, images };
 }
 
-test("a node asks for the layers above those that it has, and for all after a failure", async () => {
+test("a node requests only the layers above those that it already has, and all layers after a failed load", async () => {
   const { images, engine, asked } = lonelyNode();
   await engine.loadImage((await imageOf(["base", "old", "top"])).archive());
   const image = await imageOf(["base", "new", "top"]);
@@ -77,7 +78,7 @@ test("a node asks for the layers above those that it has, and for all after a fa
   expect(asked).toEqual([]);
 });
 
-test("a task whose image nobody sends fails after a time, and at once if the coordinator does not have it", async () => {
+test("fetching a stored image fails after a timeout if it is never sent, and immediately if the coordinator does not have it", async () => {
   const { images, clock, asked } = lonelyNode();
   const { reference } = await imageOf(["base"]);
   const unsent = images.fetch(reference).catch(String);
@@ -103,7 +104,7 @@ test("a node removes only stored images that neither the coordinator nor its own
   expect([...engine.images.keys()]).toEqual([kept.reference, assigned.reference, "nginx:1"]);
 });
 
-/** Three nodes on addresses of the loopback. */
+/** Sets up three nodes on loopback addresses and returns a function that starts one of them. */
 async function mesh() {
   const folder = mkdtempSync(join(tmpdir(), "davit-peers-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
@@ -137,7 +138,7 @@ async function mesh() {
   };
 }
 
-test("a peer that has other content under an image's name is passed over", async () => {
+test("a node skips a peer that has different content under the image's name", async () => {
   const start = await mesh();
   const [n1, n2, n3] = await Promise.all([start("n1"), start("n2"), start("n3")]);
   const { reference, layers, archive } = await imageOf(["good"]);
@@ -150,7 +151,7 @@ test("a peer that has other content under an image's name is passed over", async
   expect(n1.engine.images.get(reference)?.layers).toEqual(layers);
 });
 
-test("a node gives only the cluster's images, and only to a node that has its own key", async () => {
+test("a node serves only the cluster's stored images, and only to peers that sign with their own key", async () => {
   const start = await mesh();
   const [n1, n2, impostor] = await Promise.all([start("n1"), start("n2"), start("n3", "n2")]);
   const image = await imageOf(["a"]);

@@ -1,4 +1,4 @@
-// Counters of hosts and containers, from files as the kernel writes them with cgroups of version 1 and 2.
+// Tests reading the usage counters of hosts and containers from kernel files, with cgroup v1 and v2.
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +22,7 @@ function rootWith(files: Readonly<Record<string, string>>): string {
   return root;
 }
 
-/** Each link has sent twice what it received. */
+/** Builds the text of /proc/net/dev. Each interface has sent twice as many bytes as it received. */
 function netDev(received: Readonly<Record<string, number>>): string {
   const lines = Object.entries(received).map(
     ([name, bytes]) =>
@@ -45,7 +45,7 @@ test.each(["", "/init.scope"])("cgroup v2 counts the whole container when its pr
   expect(containerCounters(root, CONTAINER)).toEqual(COUNTED);
 });
 
-test("cgroup v1 is read where a host has both versions", () => {
+test("container counters are read from cgroup v1 on a host that has both versions", () => {
   const root = rootWith({
     "proc/42/cgroup": `7:memory:/docker/${id}\n3:cpu,cpuacct:/docker/${id}\n1:name=systemd:/\n0::/docker/${id}\n`,
     "proc/42/net/dev": netDev({ eth0: 100 }),
@@ -56,17 +56,17 @@ test("cgroup v1 is read where a host has both versions", () => {
   expect(containerCounters(root, CONTAINER)).toEqual(COUNTED);
 });
 
-test("a container on the host's network has no traffic, and a kernel without the memory controller gives no memory", () => {
+test("traffic counters are omitted on the host network, and the memory counter is omitted without the memory controller", () => {
   const files = Object.entries(VERSION_2).filter(([path]) => !path.includes("memory"));
   expect(containerCounters(rootWith(Object.fromEntries(files)), { id, pid: 42 })).toEqual({ cpuSeconds: 2.5 });
 });
 
-test("a container has no counters when its process is gone, or its number belongs to another process", () => {
+test("a container has no counters if its process is gone or its PID belongs to another process", () => {
   expect(containerCounters(rootWith({}), CONTAINER)).toBeUndefined();
   expect(containerCounters(rootWith(VERSION_2), { ...CONTAINER, id: "ab".repeat(32) })).toBeUndefined();
 });
 
-test("the traffic of a host is that of its network cards, or without any that of its links to the outside", () => {
+test("a host's traffic is counted on its physical network cards, or on its external interfaces if it has no card", () => {
   const files = {
     "proc/stat": "cpu  100 20 30 9000 500 0 50 0 0 0\n",
     "proc/meminfo": "MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:  600 kB\n",
@@ -77,7 +77,7 @@ test("the traffic of a host is that of its network cards, or without any that of
   expect(hostCounters(rootWith(files)).receivedBytes).toBe(200);
 });
 
-test("the traffic of links with any name and counter is added up", () => {
+test("a container's traffic is summed over its interfaces, whatever their names and counter values", () => {
   const root = rootWith(VERSION_2);
   const links = fc.dictionary(fc.stringMatching(/^e[\w.@-]{0,14}$/), fc.integer({ min: 0, max: 2 ** 45 }), {
     minKeys: 1,

@@ -1,4 +1,5 @@
-// Agents and coordinators of different versions: what both must say at the opening, and the advice when they cannot work together.
+// Tests the protocol version check in the session handshake, and the advice given when agent and coordinator are
+// incompatible.
 
 import { beforeAll, expect, test } from "vitest";
 import type { EpochChain } from "../../src/core/model/lease.ts";
@@ -11,7 +12,7 @@ beforeAll(async () => {
   keys = await createKeys();
 });
 
-test("either side refuses a version that it cannot work with, and advises to upgrade", async () => {
+test("agent and coordinator each refuse an incompatible protocol version and advise an upgrade", async () => {
   const world = await agentWith(keys).start();
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   const old = side.connect(world, (link) => {
@@ -31,13 +32,13 @@ test("either side refuses a version that it cannot work with, and advises to upg
   });
 });
 
-test("agents and coordinators of before and after this protocol work together in every mix", async () => {
+test("agent and coordinator both announce protocol 1, so that they stay compatible with older versions", async () => {
   const world = await agentWith(keys).start();
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   const { link, opening } = side.connect(world);
   await opening;
   const said = [...link.agent.sent, ...link.coordinator.sent];
-  // version 0.1.0 demands exactly this number of the other side
+  // version 0.1.0 requires exactly this number from the other side
   expect(said.flatMap((frame) => ("protocol" in frame ? [[frame.type, frame.protocol]] : []))).toEqual([
     ["challenge", 1],
     ["open", 1],

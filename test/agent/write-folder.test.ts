@@ -1,4 +1,5 @@
-// Folders that travel with a stack: read on the user's disk, written on the node's. Both disks are real.
+// Tests folders that are uploaded with a stack: reading them from the user's disk and writing them to the node's. Both
+// use the real file system.
 
 import {
   chmodSync,
@@ -37,7 +38,7 @@ function entries(): readonly FolderEntry[] {
   return found.entries;
 }
 
-test("files arrive with their bytes, permissions and links, and a second time changes nothing", async () => {
+test("an uploaded folder is written with its contents, permissions and symlinks, and writing it again changes nothing", async () => {
   chmodSync(here, 0o751);
   mkdirSync(join(here, "bin", "empty"), { recursive: true });
   writeFileSync(join(here, "bin", "start.sh"), "#!/bin/sh\n");
@@ -62,7 +63,7 @@ test("files arrive with their bytes, permissions and links, and a second time ch
   ]);
 });
 
-test("what an attempt that was cut off left is written again, and never through a link", async () => {
+test("writing a folder replaces the leftovers of an interrupted attempt and never follows a symlink", async () => {
   writeFileSync(join(here, "a"), "new");
   const elsewhere = join(here, "..", "elsewhere");
   writeFileSync(elsewhere, "untouched");
@@ -72,14 +73,14 @@ test("what an attempt that was cut off left is written again, and never through 
   expect([join(there, "a"), elsewhere].map((path) => readFileSync(path, "utf8"))).toEqual(["new", "untouched"]);
 });
 
-test("repositories' own files and what is no file stay at home, and placeholders make no folder full", () => {
+test("reading a folder leaves out .git, and a folder with only a .gitkeep counts as empty", () => {
   mkdirSync(join(here, ".git"));
   writeFileSync(join(here, ".git", "HEAD"), "");
   writeFileSync(join(here, ".gitkeep"), "");
   expect(readFolder(here)).toEqual({ kind: "small", entries: [], leftOut: [".git"] });
 });
 
-test("a folder is small up to 200 files and 1 MiB", () => {
+test("a folder counts as small up to 200 files and 1 MiB", () => {
   for (let at = 0; at < 200; at++) writeFileSync(join(here, `${at}`), "");
   expect(entries()).toHaveLength(201);
   writeFileSync(join(here, "0"), new Uint8Array(1_048_576));
@@ -111,11 +112,11 @@ test.each([
   ],
   ["permissions that no file has", [{ kind: "file", path: "a", mode: 0o4755, data: "" }]],
   ["no list", {}],
-])("%s is no folder", (_, value) => {
+])("decoding a folder fails when the data has %s", (_, value) => {
   expect(() => decodeFolder(new TextEncoder().encode(JSON.stringify(value)))).toThrow("read a folder's files");
 });
 
-test("whatever else comes as a folder is refused, or stays within it", () => {
+test("arbitrary folder entries are either refused or stay inside the folder", () => {
   const path = constantFrom("a", "b", "c", "a/b", "a/c", "a/b/c", ".", "..", "a/../b", "/a");
   const owned = { path, mode: nat(0o1000), data: constantFrom("", "YQ==") };
   const entry = record({ kind: constantFrom("file", "directory", "directory", "link"), to: path, ...owned });

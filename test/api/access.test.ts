@@ -1,4 +1,4 @@
-// Who may do what over the API: tokens, roles, the owner's socket.
+// Tests access control of the API: tokens, roles and the owner's socket.
 
 import { describe, expect, test } from "vitest";
 import { createIssuerKey } from "../../src/auth/keys.ts";
@@ -19,7 +19,7 @@ async function codeOf(act: Promise<unknown>): Promise<string> {
   );
 }
 
-/** Status and body of a read with this token, or none. */
+/** Requests /v1/nodes, with the token if there is one, and returns the status and body. */
 async function ask(
   { url }: Serving,
   token?: string,
@@ -32,7 +32,7 @@ async function ask(
 }
 
 describe("roles", () => {
-  test("a viewer reads, and changes nothing", async () => {
+  test("a viewer can read but cannot change anything, and refusals appear in the audit log", async () => {
     const serving = await serve();
     await deploy(serving.client, SHOP);
     const viewer = await serving.clientOf("viewer");
@@ -52,7 +52,7 @@ describe("roles", () => {
     expect(trail.filter((entry) => entry.outcome === "refused").map((entry) => entry.action)).toContain("createToken");
   });
 
-  test("a deployer deploys, and cannot change nodes or tokens", async () => {
+  test("a deployer can deploy but cannot change nodes or tokens", async () => {
     const serving = await serve();
     const deployer = await serving.clientOf("deployer");
     await deploy(deployer, SHOP);
@@ -61,7 +61,7 @@ describe("roles", () => {
     expect(serving.backend.entries.at(1)).toMatchObject({ actor: "deployer 1", action: "stack.deploy", outcome: "ok" });
   });
 
-  test("a deployer of one stack changes that stack only, whatever way is tried", async () => {
+  test("a deployer that is limited to one stack cannot change another stack through any endpoint", async () => {
     const serving = await serve();
     await deploy(serving.client, BLOG);
     const deployer = await serving.clientOf("deployer", "shop");
@@ -80,7 +80,7 @@ describe("roles", () => {
     }
   });
 
-  test("an admin does everything over TCP that the owner does on the socket", async () => {
+  test("an admin can create, list and revoke tokens over TCP, like the owner on the socket", async () => {
     const serving = await serve();
     const admin = await serving.clientOf("admin");
     const made = await admin("POST /v1/tokens", { body: { name: "ci", role: "viewer", expiresInSeconds: 60 } });
@@ -98,8 +98,8 @@ describe("roles", () => {
   });
 });
 
-describe("tokens that do not count", () => {
-  test("missing, malformed, forged, expired, revoked and misdirected tokens get the very same answer", async () => {
+describe("unauthenticated requests", () => {
+  test("missing, malformed, forged, expired, revoked and wrongly addressed tokens all get the same 401 response", async () => {
     const serving = await serve();
     const { backend, signer } = serving;
     const token = await serving.tokenOf("admin");
@@ -129,14 +129,14 @@ describe("tokens that do not count", () => {
     expect(await ask(serving, token)).toEqual(answers[0]);
   });
 
-  test("a request under another host's name is refused before anything else", async () => {
+  test("a request with a foreign Host header is refused even with a valid token", async () => {
     const serving = await serve();
     const token = await serving.tokenOf("admin");
     const [status, body] = await ask(serving, token, { host: "evil.example:7373" });
     expect([status, body]).toEqual([403, expect.stringContaining("Host header") as string]);
   });
 
-  test("health and the OpenAPI document need no token, nothing else is open", async () => {
+  test("only the health endpoint and the OpenAPI document are available without a token", async () => {
     const { url } = await serve();
     const statusOf = async (path: string): Promise<number> => (await fetch(`${url}${path}`)).status;
     expect([

@@ -1,4 +1,4 @@
-// The API's contract: its OpenAPI document, its errors, its versions.
+// Tests that the API's OpenAPI document and responses match its contracts.
 
 import { z } from "@hono/zod-openapi";
 import { describe, expect, test } from "vitest";
@@ -20,7 +20,7 @@ type Document = {
 };
 
 describe("the OpenAPI document", () => {
-  test("has every contract, each with its own id, its parameters and its problems", async () => {
+  test("the OpenAPI document lists every endpoint with a unique ID, its path parameters and an error response", async () => {
     const { client } = await serve();
     const document = (await client.openapi()) as unknown as Document;
     expect(document.openapi).toBe("3.1.0");
@@ -38,7 +38,7 @@ describe("the OpenAPI document", () => {
     }
   });
 
-  test("every reference in it leads somewhere", async () => {
+  test("every reference in the OpenAPI document resolves to a schema", async () => {
     const { client } = await serve();
     const document = (await client.openapi()) as unknown as Document;
     const references = [...JSON.stringify(document).matchAll(/"\$ref":"#\/components\/schemas\/(\w+)"/g)].map(
@@ -49,11 +49,11 @@ describe("the OpenAPI document", () => {
   });
 });
 
-describe("answers", () => {
+describe("API responses", () => {
   const reads = [...ENDPOINTS.values()].filter(
     ({ method, sends }) => method === "GET" && sends !== "events" && sends !== "socket",
   );
-  test("every read answers exactly what its contract says, no field more", async () => {
+  test("every GET endpoint responds with exactly the fields of its contract", async () => {
     const serving = await serve();
     await furnish(serving);
     const refs: Readonly<Record<string, string>> = {
@@ -76,7 +76,7 @@ describe("answers", () => {
     }
   });
 
-  test("certificates and maintenance are for who may, and say what is in the way", async () => {
+  test("the certificate and maintenance endpoints check the caller's role and explain why a request is refused", async () => {
     const serving = await serve();
     await furnish(serving);
     const { client } = serving;
@@ -108,7 +108,7 @@ describe("answers", () => {
     expect(events).not.toContain("PRIVATE KEY");
   });
 
-  test("progress has the shape that its contract says", async () => {
+  test("a service's progress view matches its schema", async () => {
     const serving = await serve();
     await furnish(serving);
     const { id } = await serving.client("GET /v1/services/{ref}", { ref: "shop_web" });
@@ -116,7 +116,7 @@ describe("answers", () => {
     expect(progressSchema.parse(view)).toEqual(view);
   });
 
-  test("an answer of a single record carries its index as ETag", async () => {
+  test("a response with a single record has the record's index as its ETag", async () => {
     const serving = await serve();
     await furnish(serving);
     const etagOf = async (path: string): Promise<string | null> =>

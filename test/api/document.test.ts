@@ -1,5 +1,5 @@
-// The published OpenAPI document is what clients are generated from: a real answer of every operation is held against it, by a validator that
-// knows nothing of the schemas in the code.
+// Validates a real response of every operation against the published OpenAPI document, because clients are generated
+// from it. The validator is independent of the schemas in the code.
 
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import addFormats from "ajv-formats";
@@ -20,12 +20,12 @@ type Document = { readonly paths: Readonly<Record<string, Readonly<Record<string
 
 type Call = readonly [method: string, path: string, body?: unknown];
 
-/** No request: agents work for so many milliseconds. */
+/** A pseudo-method that sends no request. It lets the simulated agents run for the given number of milliseconds. */
 const PASS = "PASS";
 
 const CONFIG = Buffer.from(configOf([]));
 
-/** Each operation once, in an order in which each finds what it needs. */
+/** Lists one call per operation, ordered so that the records that each call needs exist. */
 function everyCall(): readonly Call[] {
   const web = serviceOf("shop", "web", { image: "web:v3" });
   const canary = { kind: "canary", canaries: { tasks: 1 }, weight: 10 } as const;
@@ -158,7 +158,7 @@ class Checker {
     );
   }
 
-  /** The operation that a request is of. */
+  /** Finds the operation that matches a request. */
   operationOf(method: string, path: string): { readonly template: string; readonly operation: Operation } {
     const [plain = ""] = path.split("?");
     const fits = (template: string): boolean => new RegExp(`^${template.replace(/\{\w+\}/g, "[^/]+")}$`).test(plain);
@@ -169,7 +169,7 @@ class Checker {
     return { template, operation };
   }
 
-  /** What the document has against an answer; empty when nothing. */
+  /** Returns the ways in which a response violates the document, or an empty list. */
   async faults(method: string, path: string, response: Response): Promise<readonly string[]> {
     const { template, operation } = this.operationOf(method, path);
     const status = response.status in operation.responses ? String(response.status) : "default";
@@ -195,7 +195,10 @@ class Checker {
   }
 }
 
-/** Of a stream whose messages the document describes, their data; a problem and the end are the same in all. */
+/**
+ * Returns the values to validate: the JSON body, or the data of each event in a stream. The `problem` and `end` events
+ * are skipped because they are the same in all streams.
+ */
 function valuesOf(type: string, text: string): readonly unknown[] {
   if (type !== "text/event-stream") return [JSON.parse(text)];
   return text
@@ -216,8 +219,8 @@ function send({ socketPath }: Serving, [method, path, body]: Call): Promise<Resp
   });
 }
 
-describe("the published document", () => {
-  test("is kept by a real answer of every operation", async () => {
+describe("the published OpenAPI document", () => {
+  test("a real response of every operation conforms to the published OpenAPI document", async () => {
     const serving = await serve();
     await furnish(serving);
     const { backend, client } = serving;
@@ -254,11 +257,11 @@ describe("the published document", () => {
       seen.add(checker.operationOf(method, path).operation.operationId);
     }
     const all = checker.operationIds;
-    // a terminal: a websocket, which no such document describes; a watch never ends: watch.test.ts checks its events
+    // OpenAPI cannot describe the WebSocket of exec. A watch never ends, so watch.test.ts checks its events.
     expect(all.filter((id) => !seen.has(id))).toEqual(["execInTask", "watch"]);
   });
 
-  test("is kept by refusals", async () => {
+  test("the 401 response of every protected operation conforms to the published OpenAPI document", async () => {
     const serving = await serve();
     const checker = new Checker((await serving.client.openapi()) as unknown as Document);
     for (const call of everyCall()) {

@@ -1,4 +1,5 @@
-// A token that is revoked, or whose time is over, ends what it had opened: event streams, logs, terminals. Each says why.
+// Tests that revoking a token, or its expiry, closes the event streams, logs and terminals that it opened, each with
+// the reason.
 
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
@@ -10,7 +11,7 @@ import { collect, deploy, refusal, serve, until } from "./serving.ts";
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 
 describe("open streams", () => {
-  test("events, logs and terminals of a revoked token end with the reason, those of others go on", async () => {
+  test("revoking a token closes its event streams, logs and terminals with the reason, while other tokens' streams continue", async () => {
     const clock = new FakeClock();
     const serving = await serve({ clock });
     const { backend, client } = serving;
@@ -50,7 +51,7 @@ describe("open streams", () => {
     stop.abort();
   });
 
-  test("a stream ends when its token expires", async () => {
+  test("an event stream ends when its token expires", async () => {
     const clock = new FakeClock();
     const { backend, client, url } = await serve({ clock });
     const { token } = await client("POST /v1/tokens", {

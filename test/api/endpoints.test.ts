@@ -1,4 +1,4 @@
-// What each endpoint of the API answers.
+// Tests the responses of the API's endpoints.
 
 import { describe, expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -37,7 +37,7 @@ describe("stacks and services", () => {
     expect((await client("GET /v1/stacks")).map((one) => one.name)).toEqual(["shop"]);
   });
 
-  test("a dry run commits nothing and the deploy emits what it listed", async () => {
+  test("a dry run commits nothing, and the real deploy emits the events that the dry run listed", async () => {
     const { backend, client } = await serve();
     const dry = await deploy(client, SHOP, { dryRun: true });
     expect(dry.dryRun).toBe(true);
@@ -51,7 +51,7 @@ describe("stacks and services", () => {
     ]);
   });
 
-  test("two deploys at once are two deploys in a row, and none is lost", async () => {
+  test("concurrent deploys are applied one after another, and none is lost", async () => {
     const { backend, client } = await serve();
     const blog = stackOf("blog", [serviceOf("blog", "web")]);
     const second = stackOf("shop", [serviceOf("shop", "web", { image: "web:v2" })]);
@@ -63,7 +63,7 @@ describe("stacks and services", () => {
     expect(version).toBe(2);
   });
 
-  test("a write is seen by the next read, though reads are cached", async () => {
+  test("the next read sees a write, although reads are cached", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     for (const replicas of [3, 4, 5]) {
@@ -72,7 +72,7 @@ describe("stacks and services", () => {
     }
   });
 
-  test("names, ids and unique beginnings of ids are all understood", async () => {
+  test("a service can be addressed by its name, its ID or a unique ID prefix", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
@@ -84,7 +84,7 @@ describe("stacks and services", () => {
     });
   });
 
-  test("an ambiguous beginning lists the candidates", async () => {
+  test("an ambiguous ID prefix is refused with a list of the matching services", async () => {
     const { backend, client } = await serve();
     await deploy(client, SHOP);
     for (const service of backend.model.state.service.values().toArray()) {
@@ -106,7 +106,7 @@ describe("stacks and services", () => {
     expect(error.details.map((detail) => detail.message).sort()).toEqual(["shop_store", "shop_web"]);
   });
 
-  test("a change with a stale index is out of sequence and changes nothing", async () => {
+  test("a change with a stale index is refused as out_of_sequence and changes nothing", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     const { index } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
@@ -127,7 +127,7 @@ describe("stacks and services", () => {
     });
   });
 
-  test("update, force and rollback move between versions", async () => {
+  test("an update creates a new service version, a forced update keeps the version, and a rollback returns to the previous one", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     expect(await refusal(client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} }))).toMatchObject({
@@ -155,7 +155,7 @@ describe("stacks and services", () => {
     ).toEqual([1, 2]);
   });
 
-  test("a removed stack is gone, and its tasks end", async () => {
+  test("removing a stack deletes the stack and its tasks", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -168,7 +168,7 @@ describe("stacks and services", () => {
 });
 
 describe("nodes", () => {
-  test("labels, availability and name change together; an unchanged patch changes no index", async () => {
+  test("one patch changes a node's labels, availability and name, and repeating it does not change the index", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1", { old: "1" });
     const patch = { availability: "drain", labels: { disk: "ssd", old: null }, name: "first" } as const;
@@ -180,7 +180,7 @@ describe("nodes", () => {
     ]);
   });
 
-  test("a node in contact cannot be confirmed dead; a lost one can, and counts again once it is set active", async () => {
+  test("only a lost node can be confirmed dead, and setting it to active undoes the confirmation", async () => {
     const { backend, client } = await serve();
     const id = backend.model.node("n1");
     expect(await refusal(client("POST /v1/nodes/{ref}/confirm-dead", { ref: "n1" }))).toMatchObject({
@@ -196,7 +196,7 @@ describe("nodes", () => {
     });
   });
 
-  test("a join tells its steps, then gives the node; a failed one throws the problem", async () => {
+  test("a join streams its steps and returns the node, and a failed join throws the error with its hint and details", async () => {
     const { backend, client } = await serve();
     backend.joinSteps = [{ step: "preflight", state: "done", message: "Debian 12", elapsedMs: 5 }];
     const told: string[] = [];
@@ -228,8 +228,8 @@ describe("nodes", () => {
   });
 });
 
-describe("registries, volumes, input", () => {
-  test("a registry's password is sealed and never shown", async () => {
+describe("registries, volumes and input validation", () => {
+  test("a registry password is stored encrypted and never shown", async () => {
     const { backend, client } = await serve();
     expect(
       await client("PUT /v1/registries/{host}", {
@@ -269,7 +269,7 @@ describe("registries, volumes, input", () => {
     expect(await client("GET /v1/volumes")).toEqual([]);
   });
 
-  test("unknown fields and wrong types are named with their place", async () => {
+  test("an invalid request body is refused with the path of the wrong field", async () => {
     const { socketPath } = await serve();
     const response = await fetch("http://localhost/v1/stacks/shop", {
       unix: socketPath,
@@ -287,7 +287,7 @@ describe("registries, volumes, input", () => {
     expect(problem.errors.map((error) => error.where)).toContain("body.services.0.name");
   });
 
-  test("broken JSON, unknown paths, unknown queries and wrong methods are problems too", async () => {
+  test("malformed JSON, unknown paths, unknown query parameters and wrong methods return errors with a code", async () => {
     const { socketPath } = await serve();
     const ask = async (path: string, init: RequestInit = {}): Promise<readonly [number, string]> => {
       const response = await fetch(`http://localhost${path}`, { unix: socketPath, ...init });
@@ -301,7 +301,7 @@ describe("registries, volumes, input", () => {
     expect(await ask("/v1/services", { method: "PUT" })).toEqual([404, "not_found"]);
   });
 
-  test("a body beyond 16 MiB is refused, announced or not", async () => {
+  test("a request body over 16 MiB is refused, with or without a Content-Length", async () => {
     const { socketPath, client } = await serve();
     const large = stackOf("shop", [
       serviceOf("shop", "web", {
@@ -325,7 +325,7 @@ describe("registries, volumes, input", () => {
     expect([response.status, ((await response.json()) as { readonly code: string }).code]).toEqual([413, "too_large"]);
   });
 
-  test("a repeated request with its key is answered once more, and acted on once", async () => {
+  test("a request that is repeated with the same Idempotency-Key runs once and gets the same response", async () => {
     const { backend, socketPath } = await serve();
     const create = (body: unknown): Promise<Response> =>
       fetch("http://localhost/v1/tokens", {
@@ -342,7 +342,7 @@ describe("registries, volumes, input", () => {
     expect((await create({ ...request, name: "other" })).status).toBe(409);
   });
 
-  test("an unexpected error tells nothing of the inside, and is logged", async () => {
+  test("an unexpected error is logged, and its response reveals no internal details", async () => {
     const { backend, client, errors } = await serve();
     backend.nodeState = () => Promise.reject(new TypeError("secret detail at /srv/file.ts"));
     backend.model.node("n1");

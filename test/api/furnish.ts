@@ -1,4 +1,4 @@
-// A served cluster with something of everything, for tests that look at every answer.
+// Fills a served cluster with records of every kind, for tests that check every API response.
 
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
@@ -7,7 +7,7 @@ import { networkOf, serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
 import { deploy, type Serving } from "./serving.ts";
 
-/** As somebody else's authority would have signed it. */
+/** Creates a certificate for shop.example.com, signed by an external authority. */
 export function ownCertificate(): CertificateRequest {
   const [authorityKey, keyPem] = [newKey(), newKey()];
   const authority = { certificatePem: newAuthority("other", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
@@ -15,7 +15,7 @@ export function ownCertificate(): CertificateRequest {
   return { certificatePem: newCertificate({ hosts, keyPem, authority, nowMs: Date.now(), lifetimeMs: 1e10 }), keyPem };
 }
 
-/** A cluster with something of everything. */
+/** Adds nodes, a stack, a certificate, a token, a secret and a registry login to the cluster. */
 export async function furnish({ backend, client }: Serving): Promise<void> {
   const home = backend.model.node("n1", { disk: "ssd" });
   const status = backend.model.state.nodeStatus.get(home);

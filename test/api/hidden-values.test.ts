@@ -1,4 +1,4 @@
-// What viewers see of a service's specification.
+// Tests which parts of a service's specification are hidden from viewers.
 
 import { expect, test } from "vitest";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -6,7 +6,7 @@ import { deploy, serve } from "./serving.ts";
 
 const PLANTED = "planted-value-7";
 
-test("viewers see the names of environment variables and not their values, also right after somebody who sees both", async () => {
+test("viewers see the names of environment variables but not their values, even right after a read by a caller who sees both", async () => {
   const { client, clientOf } = await serve();
   const env = { PASSWORD: PLANTED };
   const page = serviceOf("shop", "page", { env });

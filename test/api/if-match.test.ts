@@ -1,4 +1,5 @@
-// If-Match on every change: kept to where the thing has an index, refused where it has none, never ignored.
+// Tests If-Match on every endpoint that changes something. The header is enforced if the record has an index and
+// refused if it has none. It is never ignored.
 
 import { describe, expect, test } from "vitest";
 import { ENDPOINTS } from "../../src/contract/api.ts";
@@ -68,7 +69,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
 };
 
 describe("If-Match", () => {
-  test("every change refuses an index that is not the present one, and says so where there is none", async () => {
+  test("every write endpoint refuses a stale If-Match index with 412, or with 400 if it does not support If-Match", async () => {
     const { backend, socketPath } = await furnish();
     backend.sealCertificate = () => ({
       hosts: ["a.example.com"],
@@ -110,7 +111,7 @@ describe("If-Match", () => {
     expect(JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]))).toBe(before);
   });
 
-  test("an old PUT of a stack does not overwrite a newer change", async () => {
+  test("a stack deploy or removal with a stale If-Match index does not overwrite a newer change", async () => {
     const { client } = await furnish();
     const { index } = await client("GET /v1/stacks/{name}", { name: "shop" });
     const planned = await deploy(client, SHOP, { dryRun: true });
@@ -131,7 +132,7 @@ describe("If-Match", () => {
     });
   });
 
-  test("tokens, logins, volumes and certificates are changed at the index that lists show", async () => {
+  test("tokens, registry logins, volumes and certificates accept the index from their list as If-Match", async () => {
     const { client } = await furnish();
     const [login] = await client("GET /v1/registries");
     const next = await client(
@@ -149,7 +150,7 @@ describe("If-Match", () => {
     await client("DELETE /v1/volumes/{ref}", { ref: "data" }, { ifMatch: volume?.index ?? 0 });
   });
 
-  test("a star asks for anything that exists", async () => {
+  test("If-Match: * matches any existing stack and fails for a missing one", async () => {
     const { socketPath } = await furnish();
     const put = async (name: string): Promise<number> => {
       const response = await fetch(`http://localhost/v1/stacks/${name}`, {

@@ -1,4 +1,5 @@
-// Jobs over the API: what is asked for is answered by the plan, and every fault is named.
+// Tests the job endpoints of the API, with the planner acting on each request. Also tests that invalid jobs are refused
+// with a reason.
 
 import { describe, expect, test } from "vitest";
 import type { JobSpec } from "../../src/core/model/job.ts";
@@ -31,7 +32,7 @@ function endAll({ backend }: Serving, isFine = true): void {
 }
 
 describe("a job", () => {
-  test("that was deployed is running, then done, with its history; progress follows its run", async () => {
+  test("a deployed job runs, succeeds and appears in the run history, and its progress follows the run", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_seed" });
@@ -50,7 +51,7 @@ describe("a job", () => {
     expect(backend.model.told.join("\n")).toContain("run 1 of shop_seed: succeeded");
   });
 
-  test("is run on request, unless one is under way and its overlap forbids it", async () => {
+  test("a job runs on request, unless a run is active and its overlap policy is forbid", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client } = serving;
     expect(await refusal(client("POST /v1/jobs/{ref}/run", { ref: "shop_seed" }))).toMatchObject({
@@ -70,7 +71,7 @@ describe("a job", () => {
     expect(last).toMatchObject({ done: true, ok: false, message: expect.stringContaining("run 2 failed") });
   });
 
-  test("with a schedule says when it runs next, and nothing while it is suspended", async () => {
+  test("a scheduled job reports its next run time, except while it is suspended", async () => {
     const serving = await serveWith(jobOf("tick", { schedule: { cron: "0 3 * * *", timezone: "UTC" } }));
     const { client, backend } = serving;
     expect(await client("GET /v1/jobs/{ref}", { ref: "shop_tick" })).toMatchObject({
@@ -95,7 +96,7 @@ describe("a job", () => {
     });
   });
 
-  test("is waited for to the end of the run that was asked for, whatever its schedule does meanwhile", async () => {
+  test("a job's progress follows the requested run, even if a scheduled run is skipped in the meantime", async () => {
     const serving = await serveWith(jobOf("tick", { schedule: { cron: "* * * * *", timezone: "UTC" } }));
     const { client, backend } = serving;
     const { id } = await client("POST /v1/jobs/{ref}/run", { ref: "shop_tick" });
@@ -110,7 +111,7 @@ describe("a job", () => {
     expect(first).toMatchObject([{ done: false, message: "run 1: 0 of 2 tasks have completed" }]);
   });
 
-  test("is waited for no longer than it runs, also while a node has not taken over the newest routes", async () => {
+  test("a job's progress is done when its run ends, even if a node has not applied the newest routes", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     backend.behind.add("n1");
@@ -120,7 +121,7 @@ describe("a job", () => {
     expect(last).toMatchObject({ done: true, ok: true, healthy: 2, message: "run 1 succeeded" });
   });
 
-  test("has the logs of its newest run, or of one that is kept", async () => {
+  test("a job's logs come from its newest run, or from a requested run that is still in the history", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     endAll(serving);
@@ -142,7 +143,7 @@ describe("a job", () => {
     });
   });
 
-  test("is not a service that runs for ever, and such a service is no job", async () => {
+  test("a job cannot be scaled, and a replicated service cannot be run as a job", async () => {
     const { client } = await serveWith(jobOf("seed"), serviceOf("shop", "web"));
     expect(
       await refusal(client("POST /v1/services/{ref}/scale", { ref: "shop_seed", body: { replicas: 3 } })),
@@ -155,7 +156,7 @@ describe("a job", () => {
   });
 });
 
-describe("a stack with jobs that cannot be", () => {
+describe("a stack with invalid jobs", () => {
   test.each([
     [[jobOf("a", { after: ["shop_b"] }), jobOf("b", { after: ["shop_a"] })], "shop_a → shop_b → shop_a"],
     [[jobOf("a", { after: ["shop_a"] })], "shop_a → shop_a"],
@@ -175,7 +176,7 @@ describe("a stack with jobs that cannot be", () => {
     ],
     [[{ ...jobOf("a"), mode: { kind: "replicated-job", completions: 0, concurrency: 0 } } as const], "0 completions"],
     [[{ ...serviceOf("shop", "a"), job: JOB }], "which only jobs can have"],
-  ])("is refused: case %#", async (services, words) => {
+  ])("a stack with an invalid job is refused with the reason: case %#", async (services, words) => {
     const { client, backend } = await serve();
     const error = await refusal(deploy(client, stackOf("shop", services)));
     expect(error.code).toBe("invalid_input");

@@ -1,4 +1,5 @@
-// What one caller can use up is its own: places for requests, bodies on their way, kept answers, logs and commands on nodes.
+// Tests per-caller limits, so that one caller cannot exhaust the API for others. Covers concurrent requests, unfinished
+// bodies, cached responses, and logs and commands on nodes.
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -16,7 +17,7 @@ const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 
 type Upload = { readonly socket: Socket; readonly answer: () => string; readonly isClosed: () => boolean };
 
-/** A PUT of a stack on a connection of its own, whose body the test sends as it likes. */
+/** Starts a PUT of a stack on a new connection and sends only the headers. The test sends the body itself. */
 async function upload({ url }: Serving, token: string, announced: number, path = "/v1/stacks/shop"): Promise<Upload> {
   let text = "";
   let isClosed = false;
@@ -36,7 +37,10 @@ async function upload({ url }: Serving, token: string, announced: number, path =
   return { socket, answer: () => text, isClosed: () => isClosed };
 }
 
-/** A create request with an Idempotency-Key; over TCP with a token, else over the socket. */
+/**
+ * Sends a request that creates a token, with an Idempotency-Key. It uses TCP if `token` is given and the socket
+ * otherwise.
+ */
 async function create(serving: Serving, key: string, body: unknown, token?: string): Promise<Response> {
   const headers = { "content-type": "application/json", "idempotency-key": key };
   const init = { method: "POST", body: JSON.stringify(body) };
@@ -49,7 +53,7 @@ async function create(serving: Serving, key: string, body: unknown, token?: stri
 }
 
 describe("unfinished request bodies", () => {
-  test("a token's unfinished requests leave room for other tokens and for the owner", async () => {
+  test("one token's unfinished requests do not block other tokens or the owner", async () => {
     const serving = await serve();
     const token = await serving.tokenOf("deployer");
     const other = await serving.clientOf("viewer");
@@ -63,7 +67,7 @@ describe("unfinished request bodies", () => {
     await deploy(own, SHOP);
   });
 
-  test("a caller without the right is refused before its body is read", async () => {
+  test("a caller without permission is refused before its request body is read", async () => {
     const serving = await serve();
     const refused = await upload(serving, await serving.tokenOf("viewer"), 1_000_000);
     await until(() => refused.answer().includes("forbidden"));
@@ -73,7 +77,7 @@ describe("unfinished request bodies", () => {
     expect(unknown.answer()).toMatch(/^HTTP\/1.1 401/);
   });
 
-  test("a body that stands still is given up, and its connection ends", async () => {
+  test("a stalled request body times out with 408, and its connection is closed", async () => {
     const clock = new FakeClock();
     const serving = await serve({ clock });
     const stuck = await upload(serving, await serving.tokenOf("deployer"), 1_000);
@@ -85,7 +89,7 @@ describe("unfinished request bodies", () => {
     expect(stuck.answer()).toContain("did not arrive in time");
   });
 
-  test("a slow upload passes as long as it makes progress", async () => {
+  test("a slow upload succeeds as long as it makes progress", async () => {
     const clock = new FakeClock();
     const bodies = new RequestBodies(clock);
     const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
@@ -101,7 +105,7 @@ describe("unfinished request bodies", () => {
     expect([bytes.length, bytes[0], bytes.at(-1)]).toEqual([100 * MIN_PROGRESS_BYTES, 0, 99]);
   });
 
-  test("a token that is revoked while its request still arrives changes nothing any more", async () => {
+  test("a request is refused if its token is revoked while the body is still arriving", async () => {
     const serving = await serve();
     const token = await serving.tokenOf("deployer");
     const body = JSON.stringify(SHOP);
@@ -116,10 +120,10 @@ describe("unfinished request bodies", () => {
   });
 });
 
-describe("answers to repeated requests", () => {
+describe("cached responses to repeated requests", () => {
   const request = { name: "ci", role: "admin" };
 
-  test("a token named socket does not get the owner's answer, nor does a new token of an old name", async () => {
+  test("a token named socket does not get the owner's cached response, nor does a new token get that of its revoked namesake", async () => {
     const serving = await serve();
     const made = await create(serving, "k1", request);
     expect(made.status).toBe(201);
@@ -133,7 +137,7 @@ describe("answers to repeated requests", () => {
     expect((await create(serving, "k2", { name: "x", role: "viewer" }, next.token)).status).toBe(409);
   });
 
-  test("access is checked before a kept answer is given", async () => {
+  test("access is checked before a cached response is returned", async () => {
     const serving = await serve();
     const { id, token } = await serving.client("POST /v1/tokens", { body: { name: "boss", role: "admin" } });
     expect((await create(serving, "k1", request, token)).status).toBe(201);
@@ -147,7 +151,7 @@ describe("answers to repeated requests", () => {
     expect((await create(serving, "k1", request, token)).status).toBe(401);
   });
 
-  test("a caller with many large answers pushes out its own, not those of others", async () => {
+  test("a caller with many large cached responses evicts only its own, not those of other callers", async () => {
     const answers = new KeptAnswers(() => 0, 100_000);
     let runs = 0;
     const ask = async (caller: string, key: string, length: number): Promise<void> => {
@@ -170,7 +174,7 @@ describe("answers to repeated requests", () => {
 });
 
 describe("logs and commands on a node", () => {
-  test("logs that one token follows leave room on a node for others and for the owner", async () => {
+  test("the logs that one token follows on a node leave capacity for other tokens and the owner", async () => {
     const serving = await serve();
     const { backend, client } = serving;
     backend.model.node("n1");

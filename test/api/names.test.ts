@@ -1,4 +1,4 @@
-// Names in paths: whatever somebody writes there, the answer is about that name, or says what is wrong with it.
+// Tests unusual names in URL paths. The API either treats the name literally or explains what is wrong with it.
 
 import { request } from "node:http";
 import { describe, expect, test } from "vitest";
@@ -22,10 +22,10 @@ const NAMES = [
   "a\\b",
   "x".repeat(300),
 ];
-/** As a client sends it that does not encode, or not right. */
+/** Path segments from clients that encode wrongly or not at all. */
 const RAW = ["%zz", "%E0%A4%A", "%", "a%", "..%2F..", "%c0%ae"];
 
-/** The status of a request whose path is sent as it is. */
+/** Sends a request with the path unmodified and returns the status code. */
 function statusOf(socketPath: string, method: string, path: string): Promise<number> {
   return new Promise((resolve, reject) => {
     const headers = { host: "localhost", "content-type": "application/json" };
@@ -39,7 +39,7 @@ function statusOf(socketPath: string, method: string, path: string): Promise<num
 }
 
 describe("names in paths", () => {
-  test("no name makes any endpoint fail", async () => {
+  test("every endpoint answers an unusual name in its path with 400 or 404, never with an internal error", async () => {
     const { socketPath, errors } = await serve();
     for (const [id, { method, path: pattern }] of ENDPOINTS) {
       if (!pattern.includes("{")) continue;
@@ -52,7 +52,7 @@ describe("names in paths", () => {
     expect(errors).toEqual([]);
   });
 
-  test("the client sends a name as it is, and the answer names it", async () => {
+  test("a name with special characters reaches the API unchanged and is quoted in the error", async () => {
     const { client } = await serve();
     for (const name of ["100%", "a%2Fb", "a/b", "a b", "ö", "a?b"]) {
       expect((await refusal(client("GET /v1/services/{ref}", { ref: name }))).message).toBe(
@@ -72,7 +72,7 @@ describe("names in paths", () => {
       });
   });
 
-  test("a wildcard certificate is added, renewed and removed by its name", async () => {
+  test("a wildcard certificate can be addressed by its name in add, renew and remove requests", async () => {
     const { client } = await serve();
     const [authorityKey, keyPem] = [newKey(), newKey()];
     const authority = { certificatePem: newAuthority("x", authorityKey, Date.now(), 1e10), keyPem: authorityKey };

@@ -1,4 +1,5 @@
-// What a waiting command is told: it ends with success, with a reason, or it has something to wait for; it never waits for nothing.
+// Tests the progress that a waiting command receives. Progress ends with success or with a reason, and continues only
+// while there is something to wait for.
 
 import { expect, test } from "vitest";
 import { progressView } from "../../src/api/progress.ts";
@@ -15,7 +16,7 @@ function running(): WorldModel {
   return world;
 }
 
-test("a version that fits nowhere is an error although the tasks from before run on", () => {
+test("progress ends with an error if no node can run the new version, although the old tasks keep running", () => {
   const world = running();
   const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
@@ -27,7 +28,7 @@ test("a version that fits nowhere is an error although the tasks from before run
   expect(view.message).toBe("web.1: 2 nodes lack label disk=ssd");
 });
 
-test("while a node is merely silent nothing is given up for want of a place", () => {
+test("progress keeps waiting for an unschedulable service while nodes are silent but not yet lost", () => {
   const world = running();
   for (const name of ["n1", "n2"]) world.presence.set(asId(name), "silent");
   world.deploy("api", two, template());
@@ -38,7 +39,7 @@ test("while a node is merely silent nothing is given up for want of a place", ()
   expect(progressView(world.world(), "api", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("a change that went on in spite of failures ends, and says how many are not healthy", () => {
+test("progress of an update that continued despite failures ends with the number of unhealthy tasks", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "continue" });
@@ -50,7 +51,7 @@ test("a change that went on in spite of failures ends, and says how many are not
   });
 });
 
-test("a rollback is a failed change, unless a user asked for it", () => {
+test("progress reports a rollback as a failure, unless a user requested it", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "rollback" });
@@ -63,7 +64,7 @@ test("a rollback is a failed change, unless a user asked for it", () => {
   expect(view()).toMatchObject({ state: "rolled_back", done: true, ok: true });
 });
 
-test("a container that restarts after the change was done is waited for, and only one that keeps failing ends the wait", () => {
+test("progress waits for a container that restarts after the rollout, and fails only if it keeps crashing", () => {
   const world = running();
   const [task] = world.live("web");
   if (task === undefined) expect.fail("no task");
@@ -80,7 +81,7 @@ test("a container that restarts after the change was done is waited for, and onl
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("a task that ends well again and again ends the wait, with what to write", () => {
+test("progress fails for a task that repeatedly exits with 0, and suggests restart: on-failure", () => {
   const world = running();
   world.deploy("setup", { kind: "replicated", replicas: 1 }, template());
   world.run(1_000);
@@ -105,7 +106,7 @@ test("a task that ends well again and again ends the wait, with what to write", 
   expect(view.message).toContain("if it is to run once, write restart: on-failure");
 });
 
-test("the next change after it is judged by itself", () => {
+test("progress of a new update ignores the failures of the previous update", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "continue" });
@@ -117,7 +118,7 @@ test("the next change after it is judged by itself", () => {
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("a service is not done while a task that left the routes still runs", () => {
+test("progress is not done while a deregistered task is still running", () => {
   const world = running();
   world.scale("web", 1);
   const leaving = world.live("web").find((task) => task.slot === 2);
@@ -132,7 +133,7 @@ test("a service is not done while a task that left the routes still runs", () =>
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("a removal counts what stops, and is over but for what is on nodes that cannot be reached", () => {
+test("progress of a removal counts the stopping tasks and does not wait for tasks on unreachable nodes", () => {
   const world = running();
   const messages = (): string => progressView(world.world(), "web", false).message;
   world.state.service.delete("web");

@@ -1,5 +1,5 @@
-// The table of requests in docs/api.md is printed here from the contract; its text is written by hand. After a change:
-// npx bun --bun run vitest run test/api/reference -u
+// Generates the table of requests in docs/api.md from the contract. The rest of that page is written by hand. To update
+// the table, run `npx bun --bun run vitest run test/api/reference -u`.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -50,7 +50,7 @@ function row(document: Document, { method, path, access, summary }: AnyEndpoint)
   return `| \`${request}\` | ${WHO[access]} | ${summary}${body} |`;
 }
 
-/** "name, stack?": fields that may be absent have a question mark. */
+/** Lists the body's fields, like "name, stack?". Optional fields have a question mark. */
 function fieldsOf(document: Document, { content }: NonNullable<Operation["requestBody"]>): string {
   const { $ref = "" } = content["application/json"]?.schema ?? {};
   const { properties = {}, required = [] } = document.components.schemas[$ref.split("/").at(-1) ?? ""] ?? {};

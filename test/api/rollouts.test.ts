@@ -1,4 +1,5 @@
-// Rollouts over the API: where they stand, what can be asked of them, what is refused and why, and the history of versions.
+// Tests the rollout endpoints of the API: rollout status, the pause, resume, promote and abort requests, their
+// refusals, and the version history.
 
 import { describe, expect, test } from "vitest";
 import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
@@ -30,7 +31,7 @@ async function lastProgress({ client }: Serving): Promise<unknown> {
 }
 
 describe("a rollout", () => {
-  test("is in no list before a service is changed, and then with where it stands", async () => {
+  test("the rollout list is empty until a service is updated, and then shows the rollout's state and progress", async () => {
     const serving = await serveAt(web("web:v1"));
     expect(await serving.client("GET /v1/rollouts")).toEqual([]);
     expect((await serving.client("GET /v1/rollouts/{ref}", { ref: "shop_web" })).rollout).toBeUndefined();
@@ -56,7 +57,7 @@ describe("a rollout", () => {
     });
   });
 
-  test("says when it promotes itself, and until when an old set is kept", async () => {
+  test("a rollout reports when it will be promoted automatically and how long the old tasks are kept", async () => {
     const serving = await serveAt(web("web:v1"));
     const holdMs = 60_000;
     await deploy(serving.client, stackOf("shop", [web("web:v2", { strategy: { ...CANARY, holdMs } })]));
@@ -71,7 +72,7 @@ describe("a rollout", () => {
     expect(Date.parse(kept?.keptUntil ?? "") - serving.backend.model.nowMs).toBeGreaterThan(590_000);
   });
 
-  test("ends the wait of a command when it waits for a person, and not before it is promoted once that was asked for", async () => {
+  test("progress is done while a canary waits for manual promotion, and continues once the promotion is requested", async () => {
     const serving = await serveAt(web("web:v1"));
     const { client, backend } = serving;
     await deploy(client, stackOf("shop", [web("web:v2", { strategy: CANARY })]));
@@ -85,7 +86,7 @@ describe("a rollout", () => {
     expect(await lastProgress(serving)).toMatchObject({ state: "converged", done: true, ok: true });
   });
 
-  test("is paused, goes on, and is given up on request", async () => {
+  test("a rollout can be paused, resumed and aborted, and each request appears in the audit log", async () => {
     const serving = await serveAt(web("web:v1"));
     const { client, backend } = serving;
     await deploy(client, stackOf("shop", [web("web:v2")]));
@@ -108,7 +109,7 @@ describe("a rollout", () => {
     );
   });
 
-  test("is not brought back by a rollback after it was aborted, unless its version is named", async () => {
+  test("a rollback does not return to an aborted version unless that version is named", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     await deploy(client, stackOf("shop", [web("web:v2")]));
     backend.run(1_000);
@@ -128,8 +129,8 @@ async function firstOf<Value>(values: AsyncIterable<Value>): Promise<Value | und
   return undefined;
 }
 
-describe("what makes no sense is refused with what is in the way", () => {
-  test("while there is nothing under way", async () => {
+describe("refused rollout requests", () => {
+  test("pause, resume, abort and promote are refused with the reason when the rollout's state does not allow them", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     for (const [verb, message] of [
       ["pause", "there is nothing to pause: it is completed"],
@@ -154,7 +155,7 @@ describe("what makes no sense is refused with what is in the way", () => {
     );
   });
 
-  test("for a first deploy, which goes nowhere back", async () => {
+  test("a first deployment cannot be paused, promoted or aborted, because it has no earlier version", async () => {
     const { client, backend } = await serveAt();
     backend.model.broken.add("web:v1");
     await deploy(client, stackOf("shop", [web("web:v1")]));
@@ -167,7 +168,7 @@ describe("what makes no sense is refused with what is in the way", () => {
     });
   });
 
-  test("for canaries that are not healthy yet", async () => {
+  test("a rollout cannot be promoted while its canaries are not healthy", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     await deploy(client, stackOf("shop", [web("web:v2", { strategy: CANARY })]));
     backend.model.rest();
@@ -177,20 +178,20 @@ describe("what makes no sense is refused with what is in the way", () => {
   });
 });
 
-describe("policies that cannot be kept", () => {
+describe("invalid update policies", () => {
   test.each([
     ["percentages over 100", { parallelismPercent: 101 }, "a parallelism of 101 % is not a whole percentage"],
     ["canaries over 100 %", { strategy: { ...CANARY, canaries: { percent: 150 } } }, "canaries of 150 %"],
     ["no canary at all", { strategy: { ...CANARY, canaries: { tasks: 0 } } }, "0 canaries"],
     ["a weight over 100", { strategy: { ...CANARY, weight: 101 } }, "a weight of 101"],
     ["a deadline of nothing", { progressDeadlineMs: 0 }, "must be a second or more"],
-  ] as const)("%s are refused", async (_what, update, message) => {
+  ] as const)("an update policy with %s is refused", async (_what, update, message) => {
     const { client } = await serveAt();
     const error = await refusal(deploy(client, stackOf("shop", [web("web:v1", update)])));
     expect([error.code, error.message]).toEqual(["invalid_input", expect.stringContaining(message)]);
   });
 
-  test("a strategy for a rollback, a writer of a volume, or a fixed port on every node", async () => {
+  test("a canary strategy is refused for rollbacks, for services that write to a volume and for global services with a host port", async () => {
     const { client } = await serveAt();
     const base = web("web:v1", { strategy: CANARY });
     const volume = { name: "shop_data", stack: "shop", driver: "local", driverOpts: {}, labels: {}, external: false };
@@ -208,7 +209,7 @@ describe("policies that cannot be kept", () => {
   });
 });
 
-test("a global service with an ordinary published port may have canaries: both versions are behind that port", async () => {
+test("a global service with a port in ingress mode may have canaries, because both versions share that port", async () => {
   const { client } = await serveAt();
   const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "ingress" }] as const;
   const global: ServiceSpec = {
@@ -221,7 +222,7 @@ test("a global service with an ordinary published port may have canaries: both v
 });
 
 describe("the plan of a deploy", () => {
-  test("describes a strategy, and that its change replaces nothing", async () => {
+  test("a deploy plan describes a changed update strategy and says that no task is replaced", async () => {
     const { client } = await serveAt(web("web:v1"));
     const strategy: UpdateStrategy = { ...CANARY, canaries: { percent: 20 }, holdMs: 300_000 };
     const plan = await deploy(client, stackOf("shop", [web("web:v1", { strategy })]), { dryRun: true });
@@ -234,7 +235,7 @@ describe("the plan of a deploy", () => {
     ]);
   });
 
-  test("with another policy only leaves every task as it is", async () => {
+  test("a deploy that changes only the update policy replaces no task", async () => {
     const serving = await serveAt(web("web:v1"));
     const { client, backend } = serving;
     const before = (await client("GET /v1/services/{ref}/tasks", { ref: "shop_web" })).map(({ id }) => id).sort();
@@ -248,7 +249,7 @@ describe("the plan of a deploy", () => {
 });
 
 describe("the history of a service", () => {
-  test("has every kept version, the newest first, with who made it, what differs, and what became of it", async () => {
+  test("a service's history lists every kept version, newest first, with its author, changes and outcome", async () => {
     const serving = await serveAt(web("web:v1"), web("web:v2"));
     const { client, backend } = serving;
     backend.model.broken.add("web:v3");

@@ -1,4 +1,5 @@
-// Secrets through the served API: what a deployment makes of them, who may change them, and that no answer, event or record has a value.
+// Tests secrets through the API: how a deploy handles them, who may change them, and that no response, event or record
+// contains a value.
 
 import { describe, expect, test } from "vitest";
 import { MAX_SECRET_BYTES } from "../../src/contract/words.ts";
@@ -8,7 +9,7 @@ import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 const PLANTED = "planted-value-7";
 
-/** A service that has a secret as a file, and another one in a variable. */
+/** Returns the service with one secret mounted as a file and, optionally, another in an environment variable. */
 function withSecrets(service: ServiceSpec, file: string, variable?: string): ServiceSpec {
   const { template } = service;
   const mounts = [{ kind: "secret", secret: file, target: `/run/secrets/${file}`, mode: 0o444 }] as const;
@@ -29,7 +30,7 @@ const versionOf = async ({ client }: Serving, ref: string): Promise<number> =>
   (await client("GET /v1/services/{ref}", { ref })).version;
 
 describe("the secrets of a stack", () => {
-  test("make a new version of the services that have them when a value changes, and none when it does not", async () => {
+  test("a changed stack secret creates a new version of the services that use it, and an unchanged one does not", async () => {
     const serving = await serve();
     const { client, backend } = serving;
     backend.model.node("n1");
@@ -46,12 +47,12 @@ describe("the secrets of a stack", () => {
       { kind: "unchanged" },
     ]);
     expect([await versionOf(serving, "shop_web"), await versionOf(serving, "shop_page")]).toEqual([2, 1]);
-    // a specification that was read can be sent back: its secrets are there already
+    // a specification read from the API has no secret values, but can be deployed again because they are stored
     const { secrets: _values, ...again } = shop("two");
     expect((await deploy(client, again)).steps.every(({ kind }) => kind === "unchanged")).toBe(true);
   });
 
-  test("go with the stack, and old values with the last version that has them", async () => {
+  test("old secret values are kept while a service version uses them, and all secrets are removed with their stack", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, shop("one"));
@@ -84,7 +85,7 @@ describe("the secrets of a stack", () => {
       shop(Uint8Array.of(0, 255), { services: [withSecrets(serviceOf("shop", "web"), "shop_db", "shop_db")] }),
       /variable TOKEN: secret 'shop_db' is binary/,
     ],
-  ])("%s is refused in words, and nothing is stored", async (_, stack, message) => {
+  ])("a stack with %s is refused with a clear message, and no secret is stored", async (_, stack, message) => {
     const { client, backend } = await serve();
     const error = await refusal(deploy(client, stack));
     expect(`${error.message} ${JSON.stringify(error.details)}`).toMatch(message);
@@ -92,7 +93,7 @@ describe("the secrets of a stack", () => {
     expect(backend.model.state.secretValue.size).toBe(0);
   });
 
-  test("cannot take the name of another stack's", async () => {
+  test("a stack cannot define a secret whose name belongs to another stack", async () => {
     const { client } = await serve();
     await deploy(client, shop("one"));
     const other = {
@@ -102,13 +103,13 @@ describe("the secrets of a stack", () => {
     expect((await refusal(deploy(client, other))).message).toMatch(
       /the name is taken: that secret belongs to stack shop/,
     );
-    // to use it is another matter
+    // using another stack's secret is allowed
     await deploy(client, { ...other, secrets: [] });
   });
 });
 
 describe("a shared secret", () => {
-  test("changes every service that has it, and those that are to restart with them", async () => {
+  test("replacing a shared secret updates every service that uses it and restarts the dependents that ask for it", async () => {
     const serving = await serve();
     const { client, backend } = serving;
     backend.model.node("n1");
@@ -127,7 +128,7 @@ describe("a shared secret", () => {
       ["shop_page", 1],
       ["shop_db", 0],
     ]);
-    // the same value again is no change
+    // setting the same value again changes nothing
     await put("two", true);
     expect(await versionOf(serving, "shop_web")).toBe(2);
     expect((await refusal(client("DELETE /v1/secrets/{name}", { name: "token" }))).code).toBe("in_use");
@@ -136,7 +137,7 @@ describe("a shared secret", () => {
     expect(await client("GET /v1/secrets")).toEqual([]);
   });
 
-  test("is changed by those who may deploy everything, and by nobody else", async () => {
+  test("a shared secret can be set by a deployer of all stacks, but not by a viewer or a deployer of one stack", async () => {
     const { client, clientOf } = await serve();
     await deploy(client, shop("one"));
     for (const caller of [await clientOf("viewer"), await clientOf("deployer", "shop")])
@@ -150,7 +151,7 @@ describe("a shared secret", () => {
   });
 });
 
-test("a planted value is in no answer, event, audit entry or record", async () => {
+test("a secret's value appears in no response, event, audit entry or record", async () => {
   const { client, backend, socketPath, errors } = await serve();
   backend.model.node("n1");
   await client("PUT /v1/secrets/{name}", { name: "token", body: { data: btoa(PLANTED) } });

@@ -1,4 +1,4 @@
-// What a service says about why it does not run, and what to do.
+// Tests the problem that a service reports: why it does not run, and a hint on what to do.
 
 import { expect, test } from "vitest";
 import { serviceViews } from "../../src/api/services.ts";
@@ -22,7 +22,7 @@ function problemIn(model: WorldModel): ServiceView["problem"] {
   return serviceViews(model.world())[0]?.problem;
 }
 
-test("a service has no problem at any moment of a start and an update that go well", () => {
+test("a service reports no problem at any point of a successful start and update", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
   model.deploy("web", one, template({ volume: "data", image: "web:v2" }));
@@ -36,27 +36,30 @@ test.each([
   [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check", "health_check"],
   [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],
   [{ state: "failed", reason: "exit code 1" }, "read the task's logs", "exit"],
-] as const)("a task with the status %j is named with its reason and a hint", (status, hint, cause) => {
-  const model = deployed();
-  model.rest();
-  const { id } = model.live("web")[0] ?? expect.fail("no task");
-  model.status(id, status);
-  expect(problemIn(model)).toEqual({
-    cause,
-    reason: `web.1: ${status.reason}`,
-    hint: expect.stringContaining(hint),
-    taskId: id,
-  });
-});
+] as const)(
+  "a service whose task has the status %j reports that task, its reason and a hint",
+  (status, hint, cause) => {
+    const model = deployed();
+    model.rest();
+    const { id } = model.live("web")[0] ?? expect.fail("no task");
+    model.status(id, status);
+    expect(problemIn(model)).toEqual({
+      cause,
+      reason: `web.1: ${status.reason}`,
+      hint: expect.stringContaining(hint),
+      taskId: id,
+    });
+  },
+);
 
-test("a service that no node can take says what the nodes lack", () => {
+test("a service that no node can run reports what the nodes lack", () => {
   const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
   const model = deployed({ placement: { constraints, spreadOver: [], maxPerNode: 0, platforms: [] } });
   model.run(1_000);
   expect(problemIn(model)?.reason).toBe("web.1: 1 node lacks label disk=ssd");
 });
 
-test("a service whose data is on a lost node says to bring the node back", () => {
+test("a service whose data is on a lost node gives the hint to bring the node back", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.lose(asId("n1"));
@@ -67,7 +70,7 @@ test("a service whose data is on a lost node says to bring the node back", () =>
 test.each([
   ["runs", undefined],
   ["fails", "web.1: exit code 1"],
-])("when the replacement of a lost task %s, that alone decides about the problem", (_, reason) => {
+])("when the replacement of a lost task %s, only the replacement determines the service's problem", (_, reason) => {
   const model = deployed();
   model.run(12_000);
   for (const name of ["n2", "n3"]) model.node(name);
@@ -77,7 +80,7 @@ test.each([
   expect(problemIn(model)?.reason).toBe(reason);
 });
 
-test("a failed update suggests a rollback, which ends the problem", () => {
+test("a failed update suggests a rollback, and the rollback clears the problem", () => {
   const model = deployed();
   model.run(12_000);
   model.broken.add("web:v2");
@@ -89,7 +92,7 @@ test("a failed update suggests a rollback, which ends the problem", () => {
   expect(problemIn(model)).toBeUndefined();
 });
 
-test.each(["service", "job"])("services that wait for a %s have a problem only when it has failed", async (kind) => {
+test.each(["service", "job"])("services that depend on a %s report a problem only once it has failed", async (kind) => {
   const { backend, client } = await serve();
   backend.model.node("n1");
   const after = (name: string, service: string, condition: "service_healthy" | "service_completed_successfully") => ({

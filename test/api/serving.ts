@@ -1,4 +1,5 @@
-// A served API over an in-memory backend, on a socket and on a free port, with clients for both. Each test makes its own and stops it.
+// Serves the API over an in-memory backend, on a Unix socket and on a free TCP port, with clients for both. Each test
+// starts its own server, which stops when the test ends.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,7 +30,7 @@ export type Serving = {
   readonly client: DavitClient;
   /** Lines that the API logged as errors. */
   readonly errors: string[];
-  /** A client over TCP with a new token of this role. */
+  /** Creates a token with this role and returns a TCP client that uses it. */
   readonly clientOf: (role: Role, stack?: string) => Promise<DavitClient>;
   readonly tokenOf: (role: Role, stack?: string) => Promise<string>;
 };
@@ -82,7 +83,7 @@ export async function serve(
   return { backend, socketPath, url, signer, client, errors, clientOf, tokenOf };
 }
 
-/** Waits until something holds; streams need a moment of real time. */
+/** Waits up to 5 s until a condition is true. Streams need a moment of real time. */
 export async function until(holds: () => boolean): Promise<void> {
   const endMs = performance.now() + 5_000;
   while (!holds()) {
@@ -103,7 +104,7 @@ export function collect<Item>(items: AsyncIterable<Item>): { readonly got: Item[
   return { got, ended };
 }
 
-/** The error that a call is refused with; fails the test when it is not refused. */
+/** Returns the error that a call is refused with. Fails the test if the call succeeds. */
 export async function refusal(act: Promise<unknown>): Promise<DavitError> {
   try {
     await act;

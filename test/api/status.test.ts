@@ -1,4 +1,4 @@
-// The problems of the cluster as GET /v1/status, the watch and `davit status` show them.
+// Tests how GET /v1/status, the watch stream and `davit status` show the cluster's problems.
 
 import { expect, onTestFinished, test } from "vitest";
 import { paintFor } from "../../src/cli/render/color.ts";
@@ -14,7 +14,7 @@ import { JOB } from "../fakes/world-model.ts";
 import { furnish } from "./furnish.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";
 
-/** n2 is lost, shop_web crashes, and no node has the label that blog_db needs. */
+/** Serves a cluster in which n2 is lost, shop_web crashes, and no node has the label that blog_db needs. */
 async function troubled(): Promise<Serving & { readonly clock: FakeClock }> {
   const clock = new FakeClock();
   const serving = await serve({ clock });
@@ -43,7 +43,7 @@ async function watchProblems({ url }: Serving, token: string): Promise<() => Wat
   return () => got.filter(({ event }) => event === "state").map(({ data }) => (data as WatchState).problems);
 }
 
-test("the status lists nodes before services, and gives the cause of a service's problem as a field", async () => {
+test("the status lists node problems before service problems and gives the cause of a service's problem as a field", async () => {
   const { client } = await troubled();
   const status = await client("GET /v1/status");
   expect(getStatus.answer.parse(status)).toEqual(status);
@@ -56,7 +56,7 @@ test("the status lists nodes before services, and gives the cause of a service's
   expect(nodes.map(({ missingLabel }) => missingLabel)).toEqual([{ name: "disk", value: "ssd" }, undefined]);
 });
 
-test("a job is a problem while its run finds no node, and after its run has failed", async () => {
+test("the status lists a job as a problem while no node can run it and after its run has failed", async () => {
   const { client, backend } = await serve();
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
   await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "seed", { mode }), job: JOB }]));
@@ -70,7 +70,7 @@ test("a job is a problem while its run finds no node, and after its run has fail
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
 });
 
-test("a user's own certificate becomes a problem two weeks before it expires", async () => {
+test("the status lists a user's own certificate as a problem from two weeks before it expires", async () => {
   const serving = await serve();
   await furnish(serving);
   const { client, backend } = serving;
@@ -96,7 +96,7 @@ test("a token for one stack sees only the problems of that stack, and no control
   expect(cli.stderr).toContain("cannot see the controllers");
 });
 
-test("a watch tells when a problem ends, but not a token for another stack", async () => {
+test("a watch reports that a problem has ended, except to a token that is limited to another stack", async () => {
   const serving = await troubled();
   const { client, backend, clock, tokenOf } = serving;
   const { problems } = await client("GET /v1/status");

@@ -1,4 +1,4 @@
-// Streams of the API: events, progress, joins, logs, and their limits.
+// Tests the API's streams (events, progress, logs and exec) and their limits.
 
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
@@ -14,7 +14,7 @@ import { collect, deploy, serve, until } from "./serving.ts";
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 
 describe("events", () => {
-  test("history after a number comes first, then what happens, each once", async () => {
+  test("an event stream sends past events after a sequence number, then new events, each once", async () => {
     const { client, backend } = await serve();
     await deploy(client, SHOP);
     await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
@@ -34,7 +34,7 @@ describe("events", () => {
     expect(backend.history.length).toBe(3);
   });
 
-  test("a filter by type lets others pass, and a stream from now on has no history", async () => {
+  test("an event stream with a type filter sends only matching events", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     const stop = new AbortController();
@@ -48,7 +48,7 @@ describe("events", () => {
     stop.abort();
   });
 
-  test("what is no longer kept is gone, and said to be", async () => {
+  test("requesting events from a sequence number that is no longer kept, or does not exist yet, fails with an error", async () => {
     const { client, backend, socketPath } = await serve();
     for (let replicas = 1; replicas < 6; replicas++)
       await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas })]));
@@ -59,7 +59,7 @@ describe("events", () => {
     expect(await ended).toMatchObject({ code: "out_of_sequence" });
   });
 
-  test("the past is all that is kept, and ends", async () => {
+  test("a request for past events returns the kept events and then ends", async () => {
     const { client, backend } = await serve();
     for (let replicas = 1; replicas < 6; replicas++)
       await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas })]));
@@ -73,7 +73,7 @@ describe("events", () => {
     expect(await Array.fromAsync(client.events({ past: true, type: "node." }))).toEqual([]);
   });
 
-  test("an idle stream stays alive by comments", async () => {
+  test("an idle event stream is kept alive with comment lines", async () => {
     const { socketPath } = await serve({ keepAliveMs: 10 });
     const response = await fetch("http://localhost/v1/events", { unix: socketPath });
     const reader = (response.body as ReadableStream<Uint8Array>).getReader();
@@ -83,7 +83,7 @@ describe("events", () => {
     expect(text.startsWith(": open\n\n")).toBe(true);
   });
 
-  test("a reader that does not keep up is cut, and its place is given back", async () => {
+  test("an event stream is closed if its reader does not keep up", async () => {
     const { backend, socketPath, client } = await serve();
     await deploy(client, SHOP);
     const socket = connect(socketPath);
@@ -108,7 +108,7 @@ describe("events", () => {
     expect(isClosed).toBe(true);
   });
 
-  test("a caller may hold 64 streams, and the next is refused", async () => {
+  test("a caller may have 64 open streams, and the next one is refused", async () => {
     const { socketPath, client } = await serve();
     const stop = new AbortController();
     const open = Array.from({ length: 64 }, () =>
@@ -123,7 +123,7 @@ describe("events", () => {
 });
 
 describe("progress", () => {
-  test("a deploy is followed until every task is healthy; watching goes on without it", async () => {
+  test("the progress of a deploy ends once every task is healthy, without waiting for the monitor period", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -148,7 +148,7 @@ describe("progress", () => {
     });
   });
 
-  test("a deploy is not done before all nodes in reach have its routes; says for which it waits, and does not wait for ever", async () => {
+  test("the progress of a deploy waits up to 10 s for connected nodes to apply its routes, and names those that lag", async () => {
     const { client, backend } = await serve();
     for (const name of ["n1", "n2"]) backend.model.node(name);
     backend.behind.add("n2");
@@ -177,7 +177,7 @@ describe("progress", () => {
     });
   });
 
-  test("waiting for the monitor ends when the watching is over", async () => {
+  test("progress with waitMonitor ends only after the monitor period", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -190,7 +190,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ state: "converged", done: true, ok: true });
   });
 
-  test("what fits nowhere ends with the reason in words", async () => {
+  test("the progress of a service that no node can run ends with the reason", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     const picky = serviceOf("shop", "web", {
@@ -215,7 +215,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]?.message).toContain("disk");
   });
 
-  test("a failed update that rolls itself back is no success, one that was asked for is", async () => {
+  test("progress reports an automatic rollback as a failure and a requested rollback as a success", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     const web = serviceOf("shop", "web");
@@ -238,7 +238,7 @@ describe("progress", () => {
     expect(asked.got.at(-1)?.[0]).toMatchObject({ state: "rolled_back", done: true, ok: true });
   });
 
-  test("scaling down is done when the tasks that are not wanted have stopped", async () => {
+  test("the progress of a scale-down is done when the surplus tasks have stopped", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -256,7 +256,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ state: "converged", ok: true, desired: 1, healthy: 1 });
   });
 
-  test("a service whose tasks end as they should converges", async () => {
+  test("a service converges when its tasks complete as their restart policy allows", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(
@@ -273,7 +273,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ done: true, ok: true, updated: 1 });
   });
 
-  test("a removed service is followed by its id until its tasks have stopped", async () => {
+  test("the progress of a removed service can be followed by ID until its tasks have stopped", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -289,7 +289,7 @@ describe("progress", () => {
 });
 
 describe("logs and exec", () => {
-  test("a node that cannot be reached is a note among the lines of the others", async () => {
+  test("service logs contain a note for an unreachable node, along with the lines from the other nodes", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     backend.model.node("n2");
@@ -310,7 +310,7 @@ describe("logs and exec", () => {
     ]);
   });
 
-  test("following takes up tasks that appear later", async () => {
+  test("following a service's logs includes tasks that start later", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]));
@@ -331,7 +331,7 @@ describe("logs and exec", () => {
     stop.abort();
   });
 
-  test("exec carries input, output, resizes and the exit code", async () => {
+  test("an exec session transfers input, output, terminal resizes and the exit code", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -374,7 +374,7 @@ describe("logs and exec", () => {
     expect(backend.entries.at(-1)).toMatchObject({ action: "task.exec", subject: "shop_web.1" });
   });
 
-  test("an exec that the node refuses is a plain error", async () => {
+  test("an exec that the node refuses fails with an ordinary API error", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);

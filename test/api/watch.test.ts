@@ -1,4 +1,5 @@
-// What a program needs to show the cluster: the stream of its lists and usage, the newest events and audit entries, and the caller's role.
+// Tests the endpoints that a program needs to display the cluster: the watch stream of lists and usage, the newest
+// events and audit entries, and the caller's role.
 
 import { expect, onTestFinished, test } from "vitest";
 import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
@@ -39,7 +40,7 @@ function listAfter(states: readonly WatchState[], name: (typeof LISTS)[number]):
   return new Set(items.values());
 }
 
-test("the events of a watch add up to what the lists answer, also for a watcher that came between two changes", async () => {
+test("applying a watch's events yields the same data as the list endpoints, also for a watcher that connects between two changes", async () => {
   const serving = await furnished();
   const { client, backend, clock } = serving;
   const early = await follow(serving);
@@ -59,7 +60,7 @@ test("the events of a watch add up to what the lists answer, also for a watcher 
   }
 });
 
-test("a watch sends only what changed, many changes as one event, and usage every five seconds", async () => {
+test("a watch sends only changes, merges several into one event and sends usage every five seconds", async () => {
   const serving = await furnished();
   const { client, clock } = serving;
   const { states, of } = await follow(serving);
@@ -72,7 +73,7 @@ test("a watch sends only what changed, many changes as one event, and usage ever
   expect(of("usage")[0]).toEqual(await client("GET /v1/usage"));
 });
 
-test("a watch ends when its token is revoked, and the next one starts from the present", async () => {
+test("a watch ends when its token is revoked, and a new watch starts from the current state", async () => {
   const serving = await furnished();
   const first = await follow(serving);
   await serving.client("DELETE /v1/tokens/{ref}", { ref: "viewer 1" });
@@ -82,7 +83,7 @@ test("a watch ends when its token is revoked, and the next one starts from the p
   expect((await follow(serving)).states()[0]?.jobs).toEqual({ set: [], removed: [] });
 });
 
-test("events and the audit log begin with their newest entries when asked for the last ones", async () => {
+test("the last parameter limits events and the audit log to their newest entries", async () => {
   const serving = await furnished();
   const { client, backend } = serving;
   const { of, ended } = await follow(serving, "/v1/events?last=2&past=1");
@@ -93,14 +94,14 @@ test("events and the audit log begin with their newest entries when asked for th
     expect((await refusal(client("GET /v1/audit", query))).code).toBe("invalid_input");
 });
 
-test("the version tells callers their own role and stack", async () => {
+test("GET /v1/version returns the caller's own name, role and stack", async () => {
   const { client, clientOf } = await serve();
   expect((await client("GET /v1/version")).caller).toEqual({ name: "socket", role: "admin" });
   const bound = await clientOf("deployer", "shop");
   expect((await bound("GET /v1/version")).caller).toEqual({ name: "deployer 1", role: "deployer", stack: "shop" });
 });
 
-test("the history of usage is found by name, makes no commit, and refuses what it does not keep", async () => {
+test("usage history is queried by service or node name, is recorded without a commit, and refuses invalid queries", async () => {
   const { client, backend } = await furnished();
   const revision = backend.revision();
   await backend.recordUsage(2);

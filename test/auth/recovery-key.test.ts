@@ -1,4 +1,4 @@
-// The recovery key as people type it, and what it opens.
+// Tests how a typed recovery key is parsed, and how it encrypts and decrypts state backups.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -16,8 +16,8 @@ const HEADER: CopyHeader = {
 };
 const KEY = newRecoveryKey(createSystemRandom());
 
-describe("a recovery key", () => {
-  test("has five groups that are read back however they were typed", () => {
+describe("the recovery key", () => {
+  test("a recovery key has five groups and is parsed regardless of case, separators and look-alike characters", () => {
     expect(KEY).toMatch(/^([0-9A-HJKMNP-TV-Z]{5}-){4}[0-9A-HJKMNP-TV-Z]{5}$/);
     expect(
       readRecoveryKey(` ${KEY.toLowerCase().replaceAll("-", " ").replaceAll("0", "o").replaceAll("1", "l")} `),
@@ -26,7 +26,7 @@ describe("a recovery key", () => {
       expect(() => readRecoveryKey(wrong)).toThrow("not a recovery key");
   });
 
-  test("opens what was sealed with it, and nothing that was changed", () => {
+  test("a recovery key decrypts a state backup that it encrypted, and rejects a modified or truncated one", () => {
     const bytes = fc.uint8Array({ maxLength: 300 });
     fc.assert(
       fc.property(bytes, fc.nat(), (backup, place) => {
@@ -40,7 +40,7 @@ describe("a recovery key", () => {
     );
   });
 
-  test("of another cluster is told apart from a damaged copy", () => {
+  test("a state backup opened with the wrong recovery key is reported as belonging to another key, not as damaged", () => {
     const other = newRecoveryKey(createSystemRandom());
     expect(() => openCopy(other, sealCopy(KEY, HEADER, new Uint8Array(9)))).toThrow("another recovery key");
   });

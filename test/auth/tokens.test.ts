@@ -1,4 +1,4 @@
-// Tokens: what is signed, what is refused, and keys that change.
+// Tests token signing and verification, key rotation, claims, roles, and the encryption of stored secrets.
 
 import { describe, expect, test } from "vitest";
 import { checkClaims, type Expected } from "../../src/auth/claims.ts";
@@ -39,15 +39,15 @@ async function isRefused(act: Promise<unknown>): Promise<boolean> {
   );
 }
 
-describe("signatures", () => {
-  test("what was signed comes back as it was", async () => {
+describe("token signatures", () => {
+  test("verifying a signed token returns its original claims", async () => {
     const [key] = await keys(1);
     if (key === undefined) return expect.fail();
     const token = await createSigner(() => [key]).sign(CLAIMS);
     expect(await createVerifier(() => [key.publicJwk]).verify(token)).toEqual(CLAIMS);
   });
 
-  test("altered, foreign, unsigned and re-labelled tokens are refused", async () => {
+  test("tokens that are altered, malformed, unsigned, signed by an unknown key or labelled with another algorithm are rejected", async () => {
     const [key, other] = await keys(2);
     if (key === undefined || other === undefined) return expect.fail();
     const verifier = createVerifier(() => [key.publicJwk]);
@@ -61,14 +61,14 @@ describe("signatures", () => {
       expect(await isRefused(verifier.verify(token))).toBe(true);
   });
 
-  test("a payload that is no set of claims is refused though it is signed", async () => {
+  test("a correctly signed token is rejected when its payload lacks required claims", async () => {
     const [key] = await keys(1);
     if (key === undefined) return expect.fail();
     const token = await createSigner(() => [key]).sign({ iss: "cluster" } as unknown as Claims);
     expect(await isRefused(createVerifier(() => [key.publicJwk]).verify(token))).toBe(true);
   });
 
-  test("the newest key signs; tokens of older ones count until their key is taken away", async () => {
+  test("the newest key signs tokens, and tokens of an older key stay valid until that key is removed", async () => {
     const [old, young] = await keys(2);
     if (old === undefined || young === undefined) return expect.fail();
     const signing = [old];
@@ -86,7 +86,7 @@ describe("signatures", () => {
     expect(await isRefused(verifier.verify(before))).toBe(true);
   });
 
-  test("a key without an id verifies, as a node's own does", async () => {
+  test("a public key without a key ID, such as a node's own key, verifies tokens", async () => {
     const [key] = await keys(1);
     if (key === undefined) return expect.fail();
     const { kid: _kid, ...bare } = JSON.parse(key.publicJwk) as Record<string, string>;
@@ -94,12 +94,12 @@ describe("signatures", () => {
     expect(await createVerifier(() => [JSON.stringify(bare)]).verify(token)).toEqual(CLAIMS);
   });
 
-  test("without a key nothing is signed", async () => {
+  test("signing a token fails when there is no key", async () => {
     await expect(createSigner(() => []).sign(CLAIMS)).rejects.toMatchObject({ code: "unavailable" });
   });
 });
 
-describe("claims", () => {
+describe("token claims", () => {
   const right: Expected = {
     audience: "n1",
     issuer: "cluster",
@@ -117,22 +117,22 @@ describe("claims", () => {
     ["that answers another challenge", { challenge: "z" }, "unauthenticated"],
     ["without the scope", { scope: "agent:exec" }, "forbidden"],
   ];
-  test("the right ones pass, and leeway counts after expiry", () => {
+  test("a token with the expected claims is accepted, and so is an expired one within the leeway", () => {
     expect(() => checkClaims(CLAIMS, right)).not.toThrow();
     expect(() => checkClaims(CLAIMS, { ...right, nowSeconds: 161, leewaySeconds: 2 })).not.toThrow();
   });
   for (const [what, change, code] of wrong) {
-    test(`a token ${what} is ${code}`, () => {
+    test(`a token ${what} is rejected as ${code}`, () => {
       expect(() => checkClaims(CLAIMS, { ...right, ...change })).toThrow(expect.objectContaining({ code }) as Error);
     });
   }
-  test("a scope is a whole word", () => {
+  test("a token's scope must match exactly, not only as a prefix", () => {
     expect(() => checkClaims({ ...CLAIMS, scope: "agent:workshop" }, right)).toThrow("lacks the scope agent:work");
   });
 });
 
 describe("roles", () => {
-  test("a bound deployer deploys its own stack and no other", () => {
+  test("a deployer that is bound to a stack can deploy only that stack", () => {
     const bound = scopesOfRole("deployer", "shop");
     expect([
       isAllowed(bound, "api:deploy", "shop"),
@@ -141,7 +141,7 @@ describe("roles", () => {
       mayDeploySomething(bound),
     ]).toEqual([true, false, false, true]);
   });
-  test("only an admin administrates, and a viewer deploys nothing", () => {
+  test("only the admin role has the admin scope, and a viewer cannot deploy", () => {
     expect(
       (["admin", "deployer", "viewer"] as const).map((role) => isAllowed(scopesOfRole(role), "api:admin")),
     ).toEqual([true, false, false]);
@@ -149,14 +149,14 @@ describe("roles", () => {
   });
 });
 
-describe("sealing", () => {
+describe("encryption of stored secrets", () => {
   const key = new Uint8Array(32).fill(7);
-  test("what was sealed opens with its key, and never looks the same twice", () => {
+  test("an encrypted secret decrypts with its key, and encrypting it twice gives different ciphertexts", () => {
     const [first, second] = [seal(key, "pässword"), seal(key, "pässword")];
     expect(first).not.toBe(second);
     expect([unseal(key, first), unseal(key, second)]).toEqual(["pässword", "pässword"]);
   });
-  test("another key, an altered text and rubbish do not open", () => {
+  test("decrypting a secret fails with the wrong key, an altered ciphertext or malformed input", () => {
     const sealed = seal(key, "secret");
     const altered = `${sealed.slice(0, -2)}${sealed.endsWith("AA") ? "BB" : "AA"}`;
     for (const [tried, text] of [

@@ -1,4 +1,5 @@
-// The machine's own Chromium, and the steps that every test of the dashboard takes in it.
+// Starts the Chromium that is installed on this machine, and provides the browser actions that the dashboard tests
+// share.
 
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
@@ -6,7 +7,7 @@ export async function startChromium(): Promise<Browser> {
   const executablePath = process.env["CHROMIUM"] ?? Bun.which("chromium");
   if (executablePath === null)
     throw new Error("there is no chromium: run npm test as root, or set CHROMIUM to its path");
-  // it may reach nothing but this machine
+  // The browser must not reach any host except this machine.
   return await chromium.launch({
     executablePath,
     args: [
@@ -24,7 +25,7 @@ export type Visit = {
   readonly faults: readonly string[];
 };
 
-/** Opens a link in a browser profile of its own. */
+/** Opens a link in a new browser profile. */
 export async function visit(browser: Browser, link: string): Promise<Visit> {
   const context = await browser.newContext({ viewport: { width: 1_280, height: 800 } });
   context.setDefaultTimeout(60_000);
@@ -54,7 +55,7 @@ export async function change(
   await dialog.waitFor({ state: "detached" });
 }
 
-/** Waits for the text. If it does not come, the error has what is there instead. */
+/** Waits for the text. On a timeout, the error contains the text that the page shows instead. */
 export async function expectText(within: Locator, text: string | RegExp): Promise<void> {
   try {
     await within.filter({ hasText: text }).first().waitFor();

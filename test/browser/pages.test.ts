@@ -1,4 +1,5 @@
-// Every page at three sizes and in dark mode: accessible, no wider than the window, and with a screenshot in dist/screenshots.
+// Tests that every dashboard page is accessible and no wider than the window, at three sizes and in dark mode. Saves a
+// screenshot of each page in dist/screenshots.
 
 import { join } from "node:path";
 import axe from "axe-core";
@@ -9,7 +10,7 @@ import { shops } from "./shop.ts";
 
 const openShop = shops();
 const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots");
-/** Paths, each with a text that is there when it has loaded. */
+/** Maps each path to a text that appears when the page has loaded. */
 const PAGES = {
   "": "shop_mail does not run",
   services: /^Services.*shop_worker/,
@@ -49,32 +50,35 @@ test.each([
   ["desktop", "dark", 1_280, 800],
   ["tablet", "dark", 768, 1_024],
   ["phone", "light", 375, 812],
-] as const)("every page is accessible and fits on a %s in %s mode", async (device, colorScheme, width, height) => {
-  const { page, main } = await openShop();
-  const look = `${device}-${colorScheme}`;
-  await page.setViewportSize({ width, height });
-  await page.emulateMedia({ colorScheme });
-  await page.evaluate(axe.source);
-  for (const [path, text] of Object.entries(PAGES)) {
-    await go(page, path);
-    await expectText(main, text);
-    await expectUsable(page, `${look}/${path.replaceAll("/", "-") || "overview"}`);
-  }
-  await page.getByLabel("Compose file").fill("name: shop\nservices:\n  web:\n    image: web:v2\n");
-  await page.getByRole("button", { name: "Show the plan" }).click();
-  await expectText(main, "This removes");
-  await expectUsable(page, `${look}/plan`);
-  await go(page, "services/shop_web");
-  await page.getByRole("button", { name: "Change environment" }).click();
-  await expectText(page.getByRole("dialog"), "Remove");
-  await expectUsable(page, `${look}/dialog`);
-  await page.keyboard.press("Escape");
-  await page.getByLabel("Shell in shop_web.1").click();
-  await expectText(terminalOf(page), "/app");
-  await expectUsable(page, `${look}/shell`);
-});
+] as const)(
+  "every dashboard page is accessible and fits on a %s in %s mode",
+  async (device, colorScheme, width, height) => {
+    const { page, main } = await openShop();
+    const look = `${device}-${colorScheme}`;
+    await page.setViewportSize({ width, height });
+    await page.emulateMedia({ colorScheme });
+    await page.evaluate(axe.source);
+    for (const [path, text] of Object.entries(PAGES)) {
+      await go(page, path);
+      await expectText(main, text);
+      await expectUsable(page, `${look}/${path.replaceAll("/", "-") || "overview"}`);
+    }
+    await page.getByLabel("Compose file").fill("name: shop\nservices:\n  web:\n    image: web:v2\n");
+    await page.getByRole("button", { name: "Show the plan" }).click();
+    await expectText(main, "This removes");
+    await expectUsable(page, `${look}/plan`);
+    await go(page, "services/shop_web");
+    await page.getByRole("button", { name: "Change environment" }).click();
+    await expectText(page.getByRole("dialog"), "Remove");
+    await expectUsable(page, `${look}/dialog`);
+    await page.keyboard.press("Escape");
+    await page.getByLabel("Shell in shop_web.1").click();
+    await expectText(terminalOf(page), "/app");
+    await expectUsable(page, `${look}/shell`);
+  },
+);
 
-test("the files of the first page weigh at most 30 KB", async () => {
+test("the files of the dashboard's first page total at most 30 KB", async () => {
   const { page } = await openShop();
   const sizes = await page.evaluate<readonly number[]>(
     "performance.getEntries().flatMap((entry) => entry.encodedBodySize || [])",

@@ -1,4 +1,5 @@
-// A cluster with something of everything, in a browser: the real command, API and planner, with modelled nodes.
+// Opens the dashboard of a sample cluster ("shop") in a browser. The cluster has most kinds of resources. The command,
+// the API and the planner are real; the nodes are simulated.
 
 import { Duplex } from "node:stream";
 import type { Browser, Locator } from "playwright-core";
@@ -35,7 +36,10 @@ volumes: { data: {} }
 
 export type Shop = Serving & RunningDashboard & Visit & { readonly main: Locator; readonly browser: Browser };
 
-/** Starts a browser for the tests of a file. The result opens a new shop, as its owner or with a token over TCP. */
+/**
+ * Starts a browser for the tests of one file. The returned function creates a new sample cluster and opens its
+ * dashboard, as the owner or with a token over TCP.
+ */
 export function shops(): (role?: Role) => Promise<Shop> {
   let browser: Browser;
   beforeAll(async () => void (browser = await startChromium()));

@@ -1,4 +1,4 @@
-// What people do in the dashboard, and what it does when things go wrong.
+// Tests user workflows and error handling of the dashboard in a real browser.
 
 import { mkdtempSync, readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,7 +13,7 @@ import { shops } from "./shop.ts";
 
 const openShop = shops();
 
-test("a service with a wrong image is fixed, and a shell is entered and left, with the keyboard alone", async () => {
+test("a dashboard user can fix a wrong image, open a shell and leave it with the keyboard alone", async () => {
   const { page, main, backend } = await openShop();
   const { keyboard } = page;
   const enter = async (text: string): Promise<void> => {
@@ -40,7 +40,7 @@ test("a service with a wrong image is fixed, and a shell is entered and left, wi
   await expectText(page.locator("button:focus"), "New shell");
 });
 
-test("an update is paused, resumed, promoted and rolled back from the overview", async () => {
+test("an update can be paused, resumed, promoted and rolled back from the dashboard's overview", async () => {
   const { page, backend } = await openShop("deployer");
   const update = page.getByLabel("Update of shop_api");
   for (const [verb, text] of Object.entries({
@@ -55,7 +55,7 @@ test("an update is paused, resumed, promoted and rolled back from the overview",
   }
 });
 
-test("the buttons of a service, a node and a job change the cluster, and a refusal stays in the dialog", async () => {
+test("the dashboard's buttons for services, nodes and jobs change the cluster, and a rejected change shows its error in the dialog", async () => {
   const { page, main, client, backend } = await openShop();
   await go(page, "services/shop_web/versions");
   await change(main, "Scale", { Replicas: "2" });
@@ -90,7 +90,7 @@ test("the buttons of a service, a node and a job change the cluster, and a refus
   await expectText(main, "job.suspend");
 });
 
-test("a Compose file is refused with its line, uploaded as UTF-16, and deployed only with a current plan", async () => {
+test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads, and discards the plan when the input changes", async () => {
   const { page, main } = await openShop();
   const showPlan = (): Promise<void> => page.getByRole("button", { name: "Show the plan" }).click();
   const upload = (buffer: Buffer): Promise<void> =>
@@ -112,7 +112,7 @@ test("a Compose file is refused with its line, uploaded as UTF-16, and deployed 
   await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
 });
 
-test("a missing label is proposed, and Enter in its value saves it without a line break", async () => {
+test("the dashboard proposes a missing node label, and Enter in the value field saves it without a line break", async () => {
   const { page, main, client, backend } = await openShop();
   const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
@@ -127,7 +127,7 @@ test("a missing label is proposed, and Enter in its value saves it without a lin
   await expectText(main, "fast_dbhealthy");
 });
 
-test("a lost node is a problem, but not the services that run elsewhere by now", async () => {
+test("the dashboard lists a lost node as a problem, but not the services that already run on other nodes", async () => {
   const { page, main, client, backend } = await openShop();
   const [{ node = "" } = {}] = await client("GET /v1/tasks", { service: "shop_db" });
   backend.model.lose(asId(node));
@@ -139,7 +139,7 @@ test("a lost node is a problem, but not the services that run elsewhere by now",
   await expectText(main, `${node} is confirmed dead`);
 });
 
-test("the file that the command gives to a browser logs it in, beside another dashboard", async () => {
+test("the login file that davit dashboard opens logs the browser in, and the login survives opening a second dashboard", async () => {
   const { client, browser } = await openShop();
   const home = mkdtempSync(join(tmpdir(), "davit-home-"));
   const [first, second] = [
@@ -158,12 +158,12 @@ test("the file that the command gives to a browser logs it in, beside another da
   await tab.close();
 });
 
-test("HTML in names, labels, reasons and logs is shown as text", async () => {
+test("the dashboard shows HTML in names, labels, reasons and logs as text", async () => {
   const { page, main, backend } = await openShop();
   const html = `"><img src=x onerror=alert(1)></a>%`;
   const { model } = backend;
   const { mode, template } = serviceOf("a", "b", { image: html });
-  // past the API, which refuses such names
+  // Writes to the model directly, because the API rejects such names.
   model.node(html, { note: html });
   model.missing.add(html);
   model.deploy(html, mode, { ...template, container: { ...template.container, labels: { note: html } } });
@@ -184,7 +184,7 @@ test("HTML in names, labels, reasons and logs is shown as text", async () => {
   }
 });
 
-test("eight tabs follow logs at once, with the replicas merged by time", async () => {
+test("eight dashboard tabs can follow logs at once, with the lines of all replicas merged by time", async () => {
   const { page } = await openShop();
   for (let tabs = 0; tabs < 8; tabs++) {
     const tab = await page.context().newPage();
@@ -193,7 +193,7 @@ test("eight tabs follow logs at once, with the replicas merged by time", async (
   }
 });
 
-test("a viewer gets no buttons and no shell, and sees nothing after the token is revoked", async () => {
+test("a viewer gets no buttons and no shell in the dashboard, and sees no data after the token is revoked", async () => {
   const { page, main, client } = await openShop("viewer");
   expect(await page.getByRole("button").count()).toBe(0);
   await go(page, "tasks");
@@ -204,7 +204,7 @@ test("a viewer gets no buttons and no shell, and sees nothing after the token is
   expect(await main.innerText()).not.toContain("shop");
 });
 
-test("a second browser needs a new link, and both say when the command has ended", async () => {
+test("a second browser needs a new dashboard link, and both browsers show an alert when the command exits", async () => {
   const { page, browser, cli, link } = await openShop();
   const { page: other } = await visit(browser, cli.stdout.split("\n")[0] ?? "");
   await expectText(other.getByRole("alert"), "Each link works once");
@@ -215,7 +215,7 @@ test("a second browser needs a new link, and both say when the command has ended
   await other.context().close();
 });
 
-test("1,000 more tasks arrive without a request, and the list stays short and can be searched", async () => {
+test("the dashboard receives 1,000 new tasks without another request, shows only 50 rows, and can filter all tasks", async () => {
   const { page, main, client, backend } = await openShop();
   const asked: string[] = [];
   page.on("websocket", (socket) =>
@@ -233,7 +233,7 @@ test("1,000 more tasks arrive without a request, and the list stays short and ca
     ),
   );
   backend.run(2_000);
-  // the global service has six more, too
+  // The global service also has six more tasks.
   await expectText(main, "1030 of 1030");
   expect(await page.locator("tbody tr").count()).toBe(50);
   await page.getByLabel("Filter tasks").fill("s49.20");

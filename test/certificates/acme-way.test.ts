@@ -1,5 +1,5 @@
-// The way through an ACME server, against one on loopback that checks what it is sent: signatures, nonces, the proof; and what is said when it
-// refuses, or is not there.
+// Tests the ACME issuance flow against a loopback server that verifies signatures and nonces. Also covers the errors
+// when the server rejects a challenge or is unreachable.
 
 import { createHash } from "node:crypto";
 import { calculateJwkThumbprint, flattenedVerify, importJWK, type JWK } from "jose";
@@ -15,19 +15,24 @@ const HOST = "shop.example.com";
 
 type Spoken = { readonly payload: string; readonly nonce: string; readonly jwk?: JWK };
 
-/** An ACME server for one account and one name. */
+/** A fake ACME server for one account and one host name. */
 class Server {
-  /** Nonces that it refuses, though it gave them. */
+  /** Number of valid nonces that the server will still reject. */
   badNonces = 0;
-  /** What it says of the proof; absent: it is fine. */
+  /** The error with which the server fails the challenge. If undefined, the challenge succeeds. */
   refusal: { readonly type: string; readonly detail: string } | undefined;
   accounts = 0;
-  /** How often an order is still looked at, and how long it wants to be left alone meanwhile. */
+  /**
+   * Number of polls for which the order stays "processing". Those responses carry `retryAfter` as their Retry-After
+   * header.
+   */
   waits = 0;
   retryAfter = "7";
-  /** What it advises for renewals; absent: it gives no advice. */
+  /** The suggested renewal window. If undefined, the server offers no renewal information. */
   renewal: { readonly start: string; readonly end: string } | undefined;
-  /** Certificates that orders were to replace, by their ids; `refusesReplaced`: it knows none of them. */
+  /**
+   * The `replaces` certificate ID of each order. With `refusesReplaced`, the server rejects every order that has one.
+   */
   readonly replaced: (string | undefined)[] = [];
   refusesReplaced = false;
   readonly asked: string[] = [];
@@ -45,7 +50,7 @@ class Server {
     return this.#server.stop(true);
   }
 
-  /** What must be found at the name, or in its DNS record. */
+  /** Returns the key authorization that the host must serve over HTTP or publish, hashed, in DNS. */
   async answerTo(token: string): Promise<string> {
     return `${token}.${await calculateJwkThumbprint(this.#accountKey ?? {})}`;
   }
@@ -143,7 +148,7 @@ afterEach(async () => {
   server = new Server();
 });
 
-/** Nobody waits: what would have been waited for is noted. */
+/** A clock that records each sleep and returns immediately. */
 class QuickClock extends FakeClock {
   readonly sleeps: number[] = [];
 
@@ -172,7 +177,7 @@ async function issue(
   return { chainPem, accounts, proofs };
 }
 
-test("a certificate is had by an account, a proof over HTTP, and a request, also when nonces are refused in between", async () => {
+test("the ACME client registers an account, answers an HTTP challenge and gets a certificate, even if some nonces are rejected", async () => {
   server.badNonces = 2;
   const { chainPem, accounts, proofs } = await issue(false);
   expect(proofs).toEqual([{ kind: "http", token: "token1", answer: await server.answerTo("token1") }]);
@@ -181,7 +186,7 @@ test("a certificate is had by an account, a proof over HTTP, and a request, also
   expect(server.accounts).toBe(1);
 });
 
-test("a proof by DNS is the digest of the answer, at the name's own record", async () => {
+test("an ACME DNS challenge publishes the digest of the key authorization in the host's _acme-challenge record", async () => {
   const { proofs } = await issue(true);
   const value = createHash("sha256")
     .update(await server.answerTo("token1"))
@@ -189,14 +194,14 @@ test("a proof by DNS is the digest of the answer, at the name's own record", asy
   expect(proofs).toEqual([{ kind: "dns", name: `_acme-challenge.${HOST}`, value }]);
 });
 
-test("a proof that the server does not find is told in its own words, with the name", async () => {
+test("a failed ACME challenge is reported with the host name and the server's error message", async () => {
   server.refusal = { type: "urn:ietf:params:acme:error:dns", detail: "no A record for shop.example.com" };
   const reason = await issue(false).then(() => "none", reasonOf);
   expect(reason).toContain(`get a certificate for ${HOST} from 127.0.0.1`);
   expect(reason).toContain("no A record for shop.example.com (dns)");
 });
 
-test("a server that is not there, or is none, is told by its name", async () => {
+test("an ACME server that is unreachable or has no valid directory is named in the error", async () => {
   const { url } = server;
   const wrong = `${url}/nonce`;
   expect(await issue(false, wrong).then(() => "none", reasonOf)).toContain(`${wrong} is not the directory of an ACME`);
@@ -209,7 +214,7 @@ test("a server that is not there, or is none, is told by its name", async () => 
   );
 });
 
-test("a server that wants time is left alone for as long as it says, in seconds or until a date", async () => {
+test("the ACME client waits as long as Retry-After says, given in seconds or as a date", async () => {
   const clock = new QuickClock();
   server.waits = 1;
   await issue(false, undefined, clock);
@@ -219,10 +224,10 @@ test("a server that wants time is left alone for as long as it says, in seconds 
   expect(clock.sleeps).toEqual([7_000, 9_000]);
 });
 
-describe("the server's advice on renewals", () => {
+describe("ACME renewal information", () => {
   const window = { start: "2027-01-02T04:00:00Z", end: "2027-01-03T04:00:00Z" };
 
-  test("is asked for by the certificate's id, and is good for as long as the server says", async () => {
+  test("ACME renewal information is requested by certificate ID and stays valid for as long as Retry-After says", async () => {
     server.renewal = window;
     server.retryAfter = "21600";
     const pem = chain();
@@ -241,7 +246,7 @@ describe("the server's advice on renewals", () => {
     expect(await createAcmeIssuer(settings, new FakeClock()).renewal(pem)).toBeUndefined();
   });
 
-  test("makes an order name what it replaces, and goes without where the server refuses that", async () => {
+  test("an ACME renewal order names the certificate that it replaces, and is retried without it if the server rejects that", async () => {
     server.renewal = window;
     const pem = chain();
     await issue(false, undefined, new QuickClock(), pem);
@@ -251,7 +256,7 @@ describe("the server's advice on renewals", () => {
     expect(server.replaced.slice(1)).toEqual([renewalIdOf(pem), undefined]);
   });
 
-  test("knows a certificate as RFC 9773 does, in its example", () => {
+  test("the renewal ID of a certificate matches the example in RFC 9773", () => {
     const keyId = Buffer.from("69885B6B87464041E1B37B847BA0AE2CDE01C8D4", "hex");
     expect(renewalId(keyId, "87654321")).toBe("aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE");
     expect(renewalId(keyId, "07F")).toBe("aYhba4dGQEHhs3uEe6CuLN4ByNQ.fw");

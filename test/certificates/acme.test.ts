@@ -1,4 +1,5 @@
-// Speaking with an ACME server that refuses, forgets or answers in words: what of it is kept, what is tried again, and what is told.
+// Tests the ACME client against a server that rejects orders and loses accounts and nonces: which accounts are saved,
+// which requests are retried, and which errors are reported.
 
 import { decodeProtectedHeader } from "jose";
 import { afterEach, describe, expect, test } from "vitest";
@@ -8,12 +9,12 @@ import { FakeClock } from "../fakes/fake-clock.ts";
 
 type Problem = { readonly status: number; readonly type: string; readonly detail: string };
 
-/** Keeps accounts and refuses every order of those that it knows; a nonce is good once. */
+/** A fake ACME server that registers accounts and rejects every order. Each nonce is valid once. */
 class AcmeServer {
   readonly accounts: string[] = [];
   readonly #known = new Set<string>();
   readonly #nonces = new Set<string>();
-  /** Nonces that it takes back before they are used. */
+  /** Number of unused nonces that the server will still reject. */
   lostNonces = 0;
   readonly #server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: (request) => this.#answer(request) });
 
@@ -63,7 +64,7 @@ class AcmeServer {
 const server = new AcmeServer();
 afterEach(() => server.forgetAll());
 
-/** Asks once; tells the accounts that were to be kept, and why there is no certificate. */
+/** Requests one certificate. Returns the accounts that the client asked to save, and the error message. */
 async function ask(url?: string): Promise<{ readonly kept: readonly string[]; readonly reason: string }> {
   const settings = { directoryUrl: `${server.url}/directory`, byDns: false };
   const issuer = createAcmeIssuer(settings, new FakeClock());
@@ -81,8 +82,8 @@ async function ask(url?: string): Promise<{ readonly kept: readonly string[]; re
   return { kept, reason };
 }
 
-describe("an account", () => {
-  test("is kept although its first certificate is refused: servers count accounts", async () => {
+describe("ACME accounts", () => {
+  test("an ACME account is saved even if its first order is rejected, because servers limit the number of accounts", async () => {
     const { kept, reason } = await ask();
     expect(kept).toEqual([server.accounts.at(-1)]);
     expect(reason).toContain("get a certificate for shop.example.com from 127.0.0.1");
@@ -92,15 +93,15 @@ describe("an account", () => {
     expect(server.accounts).toHaveLength(before);
   });
 
-  test("that the server forgot is made anew, and kept", async () => {
+  test("an ACME account that the server no longer knows is registered again and saved", async () => {
     const { kept, reason } = await ask(`${server.url}/account/gone`);
     expect(kept).toEqual([server.accounts.at(-1)]);
     expect(reason).toContain("rateLimited");
   });
 });
 
-describe("a nonce", () => {
-  test("that the server takes no more is asked for again, a few times", async () => {
+describe("ACME nonces", () => {
+  test("an ACME request with a rejected nonce is retried a limited number of times", async () => {
     server.lostNonces = 2;
     expect((await ask()).reason).toContain("rateLimited");
     server.lostNonces = 100;
@@ -109,7 +110,7 @@ describe("a nonce", () => {
   });
 });
 
-test("a server that does not answer is told by its name", async () => {
+test("requesting a certificate from a stopped ACME server fails with an error that says it does not answer", async () => {
   await server.stop();
   expect((await ask()).reason).toContain("it does not answer");
 });

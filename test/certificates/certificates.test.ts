@@ -1,4 +1,5 @@
-// Certificates of the cluster's own authority as others read them, and what is said of a user's own before it is stored.
+// Tests that certificates from the cluster's own CA are valid X.509, and how a user's certificate is validated before
+// it is stored.
 
 import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
@@ -27,8 +28,8 @@ function faults(certificates: string, keyPem: string): readonly string[] {
   }
 }
 
-describe("the cluster's own authority", () => {
-  test("signs certificates that are verified by its own, for the names that were asked for", () => {
+describe("the cluster's own CA", () => {
+  test("a certificate from the cluster's CA verifies against the CA certificate and covers exactly the requested names", () => {
     const [leaf, root] = [
       new X509Certificate(certificate(["a.test", "*.b.test"])),
       new X509Certificate(authority.certificatePem),
@@ -44,14 +45,14 @@ describe("the cluster's own authority", () => {
     expect(Date.parse(leaf.validTo)).toBe(NOW + YEAR);
   });
 
-  test("dates beyond 2049 are written so that others read them", () => {
+  test("a certificate that expires after 2049 has a date that other X.509 parsers read correctly", () => {
     const far = new X509Certificate(newAuthority("far", authorityKey, Date.UTC(2049, 11, 1), YEAR));
     expect(new Date(far.validTo).getUTCFullYear()).toBe(2050);
   });
 });
 
-describe("a certificate of one's own", () => {
-  test("is taken with its chain in any order, and sorted for proxies", () => {
+describe("user-supplied certificates", () => {
+  test("a user's certificate is accepted with its chain in any order and is stored with the leaf first for the proxy", () => {
     const taken = inspectCertificate(
       "mine",
       `${authority.certificatePem}${certificate(["*.b.test", "a.test"])}`,
@@ -82,7 +83,7 @@ describe("a certificate of one's own", () => {
       "chain: 1 of its certificates did not sign",
     ],
     ["none with a name", authority.certificatePem, authorityKey, "certificate: is for no host name"],
-  ])("%s is refused in words", (_, certificates, keyPem, fault) => {
+  ])("a certificate upload with %s is rejected with a clear message", (_, certificates, keyPem, fault) => {
     expect(faults(certificates, keyPem).some((each) => each.startsWith(fault))).toBe(true);
   });
 });

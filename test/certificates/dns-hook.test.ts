@@ -1,4 +1,5 @@
-// The user's program for records of the DNS, run for real: it works, or says why not, and nothing waits for one that hangs.
+// Tests the user's DNS hook program with real scripts. A failure is reported with the script's output, and a script
+// that hangs times out.
 
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -20,7 +21,7 @@ async function hookOf(script: string): Promise<string> {
   return path;
 }
 
-test("a program that ends with 0 has done it", async () => {
+test("a DNS hook gets the action, record name and value as arguments, and succeeds when it exits with 0", async () => {
   const hook = createDnsHook(await hookOf(`echo "$@" > ${folder}/asked`));
   await hook("present", "_acme-challenge.shop.example", "proof");
   expect(await Bun.file(join(folder, "asked")).text()).toBe("present _acme-challenge.shop.example proof\n");
@@ -31,7 +32,7 @@ test.each([
   ["is ended by a signal", "kill -TERM $$", "ended by SIGTERM: "],
   ["hangs in a program of its own", "echo asked; sleep 10", "no end within 1 s: asked"],
   ["has left one behind that keeps its output", "sleep 10 & echo asked", "no end within 1 s: asked"],
-])("one that %s is told of with what it said", async (_, script, reason) => {
+])("a DNS hook that %s is reported as an error with its output", async (_, script, reason) => {
   const path = await hookOf(script);
   await expect(createDnsHook(path, 1_000)("cleanup", "shop.example", "proof")).rejects.toMatchObject({
     code: "unavailable",

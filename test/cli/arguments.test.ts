@@ -1,4 +1,5 @@
-// Arguments of the command line: references, labels, durations, ports.
+// Tests the parsing of CLI arguments (global flags, hosts, durations, labels, variables) and the mapping of errors to
+// exit codes.
 
 import { describe, expect, test } from "vitest";
 import { prepareArguments } from "../../src/cli/arguments.ts";
@@ -7,14 +8,14 @@ import { durationMs, parseDuration } from "../../src/cli/durations.ts";
 import { exitCodeOf, exitCodeOfRun } from "../../src/cli/exit-codes.ts";
 import { parseLabelChanges, parseLabels, parseVariables } from "../../src/cli/labels.ts";
 
-describe("words before a command is known", () => {
-  test("nothing at all asks for help, and help may be asked for like a command", () => {
+describe("argument preprocessing", () => {
+  test("no arguments and the help command are both turned into --help", () => {
     expect(prepareArguments([]).words).toEqual(["--help"]);
     expect(prepareArguments(["help"]).words).toEqual(["--help"]);
     expect(prepareArguments(["help", "node", "add"]).words).toEqual(["node", "add", "--help"]);
   });
 
-  test("--host may stand anywhere and takes its value along", () => {
+  test("--host is accepted before or after the command and requires a value", () => {
     const host = "ssh://admin@10.0.0.1";
     const words = ["node", "ls"];
     expect(prepareArguments(["--host", host, ...words])).toEqual({ host, wantsJson: false, words });
@@ -23,7 +24,7 @@ describe("words before a command is known", () => {
     expect(() => prepareArguments(["--host", "--json", "node", "ls"])).toThrow("--host needs a value");
   });
 
-  test("flags behind the service of an exec belong to the command that runs there", () => {
+  test("flags after the service name in service exec are passed to the command in the container", () => {
     expect(prepareArguments(["service", "exec", "-it", "-u", "root", "web", "ls", "-la", "--host", "x"])).toEqual({
       host: undefined,
       wantsJson: false,
@@ -39,14 +40,14 @@ describe("words before a command is known", () => {
     expect(prepareArguments(["service", "exec", "web"]).words).toEqual(["service", "exec", "web"]);
   });
 
-  test("errors are wanted as JSON when --json is among davit's own words", () => {
+  test("--json among davit's own arguments selects JSON error output", () => {
     expect(prepareArguments(["node", "ls", "--json"]).wantsJson).toBe(true);
     expect(prepareArguments(["node", "ls"]).wantsJson).toBe(false);
   });
 });
 
-describe("addresses of a coordinator", () => {
-  test("a path, a URL and an SSH target are told apart", () => {
+describe("coordinator addresses", () => {
+  test("a host is parsed as a socket path, a URL or an SSH target", () => {
     expect(parseHost("/run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
     expect(parseHost("unix:///run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
     expect(parseHost("https://davit.example.org/", {})).toEqual({ kind: "url", url: "https://davit.example.org" });
@@ -54,19 +55,19 @@ describe("addresses of a coordinator", () => {
     expect(parseHost("ssh://me@h/run/d.sock", {})).toEqual({ kind: "ssh", target: "me@h", path: "/run/d.sock" });
   });
 
-  test("without an address the usual socket of the user is meant", () => {
+  test("a missing or empty host defaults to the local socket", () => {
     expect(parseHost(undefined, { HOME: "/home/me" })).toMatchObject({ kind: "socket" });
     expect(parseHost("", { DAVIT_DATA_DIR: "/tmp" })).toMatchObject({ kind: "socket" });
   });
 
-  test("anything else is refused with what to write", () => {
+  test("an invalid host is rejected with an example of the correct form", () => {
     expect(() => parseHost("coordinator", {})).toThrow("'coordinator' is not a valid host");
     expect(() => parseHost("ssh://", {})).toThrow("write ssh://");
   });
 });
 
-describe("small values", () => {
-  test("times have a unit and an end", () => {
+describe("value parsers and exit codes", () => {
+  test("a duration must be positive, have a known unit and stay within the maximum", () => {
     expect(parseDuration("90s")).toBe(90_000);
     expect(parseDuration("1.5m")).toBe(90_000);
     expect(durationMs("7d")).toBe(604_800_000);
@@ -74,19 +75,19 @@ describe("small values", () => {
       expect(() => parseDuration(wrong)).toThrow("is not a duration");
   });
 
-  test("labels are set with a value and taken away with a dash", () => {
+  test("key=value sets a label, and key- removes it", () => {
     expect(parseLabelChanges(["disk=ssd", "zone-", "note=a=b"])).toEqual({ disk: "ssd", zone: null, note: "a=b" });
     expect(() => parseLabels(["zone-"])).toThrow("a new node has none");
     expect(() => parseLabels(["zone"])).toThrow("is not a label");
   });
 
-  test("variables keep every character of their values", () => {
+  test("the value of an environment variable keeps newlines and equals signs, and malformed variables are rejected", () => {
     expect(parseVariables(["A=1\n2=3", "B="], ["C"])).toEqual({ A: "1\n2=3", B: "", C: null });
     expect(() => parseVariables(["A"], [])).toThrow("is not a variable");
     expect(() => parseVariables([], ["A=1"])).toThrow("is not the name of a variable");
   });
 
-  test("exit codes tell wrong words, missing things, conflicts and failed rollouts apart", () => {
+  test("invalid input, missing resources, conflicts, unavailability and unschedulable tasks each have their own exit code", () => {
     expect(exitCodeOf("invalid_input")).toBe(2);
     expect(exitCodeOf("not_found")).toBe(3);
     expect(exitCodeOf("out_of_sequence")).toBe(4);

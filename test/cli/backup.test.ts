@@ -1,4 +1,5 @@
-// davit backup: a whole, checked archive in a file for its owner only, which replaces nothing unasked.
+// Tests davit backup: it writes a complete, verified archive that only its owner can read, and overwrites a file only
+// with --force.
 
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -20,7 +21,7 @@ const ABOUT = { davitVersion: "1.2.3", createdAt: "2026-01-02T03:04:05Z", cluste
 const FILES = { "davit.db": new Uint8Array(10_000).fill(7), "secret.key": new Uint8Array(32) };
 
 describe("davit backup", () => {
-  test("writes a whole archive for its owner only, says what is in it, and leaves nothing else behind", async () => {
+  test("davit backup writes a complete archive with mode 0600, prints a summary, and leaves no other files", async () => {
     const { client, backend } = await serve();
     const cwd = folder();
     const harness = new Harness({ client, cwd });
@@ -35,7 +36,7 @@ describe("davit backup", () => {
     expect(backend.entries.at(-1)).toMatchObject({ actor: "socket", action: "getBackup", outcome: "ok" });
   });
 
-  test("replaces a file only with --force", async () => {
+  test("davit backup overwrites a file only with --force", async () => {
     const { client } = await serve();
     const cwd = folder();
     writeFileSync(join(cwd, "old"), "precious");
@@ -47,7 +48,7 @@ describe("davit backup", () => {
     expect((await readBackup(readFileSync(join(cwd, "old")))).clusterId).toBe("cluster");
   });
 
-  test("writes nothing when what arrived is not whole", async () => {
+  test("davit backup writes nothing when the received archive is truncated", async () => {
     const whole = await packBackup(ABOUT, FILES);
     const cwd = folder();
     const broken = { backup: async () => whole.bytes.slice(0, -20) } as Partial<DavitClient> as DavitClient;
@@ -57,7 +58,7 @@ describe("davit backup", () => {
     expect(readdirSync(cwd)).toEqual([]);
   });
 
-  test("says so where it cannot write, and leaves nothing behind", async () => {
+  test("davit backup reports a path that it cannot write to, and leaves no files", async () => {
     const { client } = await serve();
     const cwd = folder();
     const harness = new Harness({ client, cwd });
@@ -67,7 +68,7 @@ describe("davit backup", () => {
     expect(readdirSync(cwd)).toEqual([]);
   });
 
-  test("- sends the archive to standard output, but not to a terminal", async () => {
+  test("davit backup - writes the archive to standard output, unless that is a terminal", async () => {
     const { client } = await serve();
     const piped = new Harness({ client });
     expect(await piped.run("backup", "-")).toBe(0);
@@ -78,7 +79,7 @@ describe("davit backup", () => {
     expect(terminal.stderr).toContain("cannot write the backup to a terminal");
   });
 
-  test("is for admins only", async () => {
+  test("only admins can download a backup", async () => {
     const { clientOf } = await serve();
     for (const role of ["viewer", "deployer"] as const)
       expect(await refusal((await clientOf(role)).backup())).toMatchObject({ code: "forbidden" });
@@ -86,13 +87,13 @@ describe("davit backup", () => {
   });
 });
 
-describe("a backup is refused", () => {
+describe("invalid backups", () => {
   const archiveOf = async (files: Readonly<Record<string, string | Uint8Array<ArrayBuffer>>>): Promise<Uint8Array> =>
     await new Bun.Archive(files).bytes();
   const manifestOf = async (change: object = {}): Promise<string> =>
     JSON.stringify({ ...(await packBackup(ABOUT, FILES)).manifest, ...change });
 
-  test("without its manifest, its key, or with a changed file", async () => {
+  test("a backup is rejected when its manifest or key is missing, or when a file was modified", async () => {
     const manifest = await manifestOf();
     expect(await refusal(readBackup(await archiveOf(FILES)))).toMatchObject({ message: /no backup\.json/ });
     const noKey = { "backup.json": manifest, "davit.db": FILES["davit.db"] };
@@ -101,7 +102,7 @@ describe("a backup is refused", () => {
     expect(await refusal(readBackup(await archiveOf(changed)))).toMatchObject({ message: /davit\.db differs/ });
   });
 
-  test("when a newer davit wrote it in another form", async () => {
+  test("a backup in the format of a newer davit is rejected", async () => {
     const newer = { "backup.json": await manifestOf({ format: 2, davitVersion: "9.0.0" }), ...FILES };
     expect(await refusal(readBackup(await archiveOf(newer)))).toMatchObject({
       code: "not_supported",
@@ -109,7 +110,7 @@ describe("a backup is refused", () => {
     });
   });
 
-  test("when it is something else", async () => {
+  test("a file that is not a davit backup is rejected", async () => {
     for (const other of [new Uint8Array(0), new TextEncoder().encode("hello".repeat(500))])
       expect(await refusal(readBackup(other))).toMatchObject({ code: "invalid_input" });
     const odd = { "backup.json": "[]", ...FILES };

@@ -1,4 +1,4 @@
-// Each verb of the command line against a served API: what it asks for, and what it says.
+// Runs the CLI commands against a test API server, and checks their effects and their output.
 
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ services:
     deploy: {replicas: 2}
 `;
 
-/** A shop that runs on n1. */
+/** Starts a cluster in which the stack "shop" runs on n1. */
 async function shop(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {
   const serving = await serve();
   serving.backend.model.node("n1");
@@ -36,8 +36,8 @@ function folderWith(compose: string): string {
   return folder;
 }
 
-describe("reading", () => {
-  test("an empty cluster tells what to do first", async () => {
+describe("read-only commands", () => {
+  test("list commands on an empty cluster suggest the first step", async () => {
     const { client } = await serve();
     const cli = new Harness({ client });
     for (const noun of ["node", "service", "stack", "registry", "token"]) expect(await cli.run(noun, "ls")).toBe(0);
@@ -54,7 +54,7 @@ describe("reading", () => {
     );
   });
 
-  test("tables show nodes, stacks, services and tasks", async () => {
+  test("list commands print nodes, stacks, services and tasks as tables", async () => {
     const { cli } = await shop();
     for (const words of [
       ["node", "ls"],
@@ -73,7 +73,7 @@ describe("reading", () => {
     expect(cli.stderr).toBe("");
   });
 
-  test("--json prints the views of the API on everything that reads", async () => {
+  test("read-only commands print the API's response with --json", async () => {
     const { client, cli } = await shop();
     for (const words of [
       "node ls",
@@ -99,7 +99,7 @@ describe("reading", () => {
     expect(JSON.parse(cli.stdout)).toEqual(await client("GET /v1/services"));
   });
 
-  test("events of the past are listed in order, and the command ends", async () => {
+  test("davit events lists past events and then exits", async () => {
     const { cli, backend } = await shop({ passes: () => false });
     expect(await cli.run("events", "--type", "service.")).toBe(0);
     const told = backend.history.filter(({ type }) => type.startsWith("service."));
@@ -107,7 +107,7 @@ describe("reading", () => {
     expect(cli.stdout).toMatch(/^\d+ {2}\S+Z {2}service\.created {2}.*shop_web/m);
   });
 
-  test("followed events come until Ctrl-C", async () => {
+  test("davit events -f streams new events until Ctrl-C", async () => {
     const { cli, client } = await shop();
     const done = cli.run("events", "-f", "--since", "0", "--json");
     await until(() => cli.stdout !== "");
@@ -118,7 +118,7 @@ describe("reading", () => {
     expect(JSON.parse(cli.stdout.split("\n")[0] ?? "")).toMatchObject({ seq: 1 });
   });
 
-  test("logs name task and node, keep the two streams apart, and tell of nodes that cannot be reached", async () => {
+  test("service logs prefixes lines with task and node, keeps stdout and stderr separate, and reports unreachable nodes", async () => {
     const { backend, cli } = await shop();
     const first = [...backend.model.state.task.values()].find((task) => task.slot === 2);
     backend.logsOf = (id) =>
@@ -137,7 +137,7 @@ describe("reading", () => {
     expect(await cli.run("service", "logs", "--since", "yesterday", "shop_web")).toBe(2);
   });
 
-  test("names and messages of others bring no escape sequences; a container's own output keeps them, as with docker logs", async () => {
+  test("the CLI strips escape sequences from names and messages, but keeps them in container logs, as docker logs does", async () => {
     const { cli, backend } = await shop({ hasColor: true });
     const { state } = backend.model;
     const [version] = [...state.serviceVersion.values()].filter(({ spec }) => spec.name === "shop_web");
@@ -154,14 +154,14 @@ describe("reading", () => {
       expect(await cli.run(...words)).toBe(0);
     expect(cli.stdout).toContain("webv1 fake row");
     expect(cli.stdout).toMatch(/ web changed 9 fake$/m);
-    // davit's own colours are all that is left
+    // Only davit's own colour codes may remain.
     const plain = cli.stdout.replaceAll("\u001b[", "␛").replaceAll(/␛(3[1-3]|39|90)m/g, "");
     expect(plain).not.toMatch(/[^\P{Cc}\n]|␛/u);
     expect(await cli.run("service", "logs", "shop_web")).toBe(0);
     expect(cli.stdout).toContain("\u001b[1mbold\n");
   });
 
-  test("version names this program and the coordinator, and an absent coordinator is no failure", async () => {
+  test("davit version prints the versions of the CLI and the coordinator, and succeeds without a coordinator", async () => {
     const { cli } = await shop();
     expect(await cli.run("version")).toBe(0);
     expect(cli.stdout).toMatch(/^davit \d+\.\d+\.\d+\ncoordinator 1\.2\.3, cluster /);
@@ -171,8 +171,8 @@ describe("reading", () => {
   });
 });
 
-describe("changing", () => {
-  test("labels and availability of a node", async () => {
+describe("commands that change the cluster", () => {
+  test("node commands change the labels, availability, name and address of a node", async () => {
     const { client, cli } = await shop();
     expect(await cli.run("node", "label", "n1", "disk=ssd", "zone=a")).toBe(0);
     expect(await cli.run("node", "label", "n1", "zone-")).toBe(0);
@@ -187,7 +187,7 @@ describe("changing", () => {
     expect(cli.stderr).toContain("nothing to change: give --address, --endpoint, --name or --generic");
   });
 
-  test("a drain waits until the node is empty", async () => {
+  test("node drain waits until the node is empty", async () => {
     const { backend, cli } = await shop({ passes: () => false });
     backend.model.node("n2");
     backend.model.state.volume.clear();
@@ -199,7 +199,7 @@ describe("changing", () => {
     expect(cli.stdout).toBe("n1 is empty\n");
   });
 
-  test("a drain that cannot end says what is left, and Ctrl-C leaves it to itself", async () => {
+  test("node drain lists the remaining tasks on a timeout, and continues in the background after Ctrl-C", async () => {
     const { cli } = await shop();
     expect(await cli.run("node", "drain", "n1", "--timeout", "5s")).toBe(5);
     expect(cli.stderr).toMatch(/drain n1: 3 tasks left: shop_\w+\.1/);
@@ -211,7 +211,7 @@ describe("changing", () => {
     expect(cli.stderr).toContain("the drain continues in the background");
   });
 
-  test("a node is removed with each step told", async () => {
+  test("node rm removes the node and prints each step", async () => {
     const { client, backend, cli } = await shop();
     backend.model.node("n2");
     expect(await cli.run("node", "rm", "n2")).toBe(0);
@@ -219,7 +219,7 @@ describe("changing", () => {
     expect((await client("GET /v1/nodes")).map((node) => node.name)).toEqual(["n1"]);
   });
 
-  test("a login is asked for on a terminal, or read from standard input, and never echoed", async () => {
+  test("registry login prompts for the password or reads it from standard input, and never prints it", async () => {
     const { client } = await serve();
     const asking = new Harness({ client, answers: ["me", "secret"] });
     expect(await asking.run("registry", "login", "registry.test:5000")).toBe(0);
@@ -233,7 +233,7 @@ describe("changing", () => {
     expect((await client("GET /v1/registries")).map((registry) => registry.host)).toEqual(["registry.test:5000"]);
   });
 
-  test("a token is printed alone, listed, and revoked", async () => {
+  test("token create prints only the token on standard output, and token ls shows a revoked token as revoked", async () => {
     const { client } = await serve();
     const cli = new Harness({ client });
     expect(await cli.run("token", "create", "ci", "--role", "deployer", "--stack", "shop", "--expires", "12h")).toBe(0);
@@ -245,7 +245,7 @@ describe("changing", () => {
     expect(cli.stdout).toMatch(/ci +deployer of shop +revoked /);
   });
 
-  test("a dry run prints the plan and changes nothing", async () => {
+  test("deploy --dry-run prints the plan and changes nothing", async () => {
     const { backend, client } = await serve();
     const cli = new Harness({ client, cwd: folderWith(COMPOSE) });
     expect(await cli.run("deploy", "--dry-run")).toBe(0);
@@ -254,7 +254,7 @@ describe("changing", () => {
     expect(backend.revision()).toBe(0);
   });
 
-  test("a deploy can be left to itself", async () => {
+  test("deploy --detach creates the services and returns without waiting", async () => {
     const { client } = await serve();
     const cli = new Harness({ client, cwd: folderWith(COMPOSE) });
     expect(await cli.run("deploy", "--detach", "--json")).toBe(0);
@@ -262,7 +262,7 @@ describe("changing", () => {
     expect((await client("GET /v1/services")).map((service) => service.name)).toEqual(["shop_web"]);
   });
 
-  test("the merged Compose file needs no coordinator", async () => {
+  test("stack config prints the merged Compose file without a coordinator", async () => {
     const cli = new Harness({ cwd: folderWith(COMPOSE) });
     expect(await cli.run("stack", "config")).toBe(0);
     expect(cli.stdout).toContain("image: web:v1");
@@ -273,7 +273,7 @@ describe("changing", () => {
 });
 
 describe("Compose files", () => {
-  test("--explain says where each value came from", async () => {
+  test("stack config --explain shows the source of each value", async () => {
     const cwd = folderWith("name: shop\nservices:\n  web:\n    image: web:${TAG}\n");
     writeFileSync(join(cwd, "compose.override.yaml"), "services:\n  web:\n    user: app\n");
     writeFileSync(join(cwd, ".env"), "TAG=v7\n");
@@ -283,7 +283,7 @@ describe("Compose files", () => {
     expect(cli.stdout).toMatch(/user: app # compose\.override\.yaml:3/);
   });
 
-  test("--json gives problems as data, and ends with 2", async () => {
+  test("stack config --json prints problems as JSON and exits with 2", async () => {
     const cli = new Harness({ cwd: folderWith("services:\n  web: {image: x, ports: ['99999:80']}\n") });
     expect(await cli.run("stack", "config", "--json")).toBe(2);
     const { stack, problems } = JSON.parse(cli.stdout) as Readonly<Record<string, unknown>>;
@@ -293,7 +293,7 @@ describe("Compose files", () => {
     ]);
   });
 
-  test("a service that is built says so, and --build in a dry run says what it would do", async () => {
+  test("a dry run suggests --build for a service with a build section, and with --build names the image it would build", async () => {
     const { client } = await serve();
     const cwd = folderWith("services:\n  web: {image: 'registry.test/web:v1', build: .}\n");
     const cli = new Harness({ client, cwd });
@@ -303,7 +303,7 @@ describe("Compose files", () => {
     expect(cli.stderr).toContain("web: would build registry.test/web:v1 from");
   });
 
-  test("--build without a docker command says so, and nothing is deployed", async () => {
+  test("deploy --build fails and deploys nothing when the docker command is not installed", async () => {
     const { client, backend } = await serve();
     const cwd = folderWith("services:\n  web: {image: 'registry.test/web:v1', build: .}\n");
     const cli = new Harness({ client, cwd, env: { PATH: cwd } });
@@ -313,8 +313,8 @@ describe("Compose files", () => {
   });
 });
 
-describe("wrong input", () => {
-  test("words that fit no command name the nearest one and end with 2", async () => {
+describe("invalid input", () => {
+  test("a mistyped command, flag or value exits with 2 and suggests a correction", async () => {
     const cli = new Harness();
     expect(await cli.run("servce", "ls")).toBe(2);
     expect(await cli.run("node", "lss")).toBe(2);
@@ -334,7 +334,7 @@ describe("wrong input", () => {
     expect(cli.stdout).toBe("");
   });
 
-  test("every problem of Compose files is printed at once, in order, and nothing is asked of the coordinator", async () => {
+  test("deploy prints all problems of a Compose file at once, in line order, without contacting the coordinator", async () => {
     const cli = new Harness({
       cwd: folderWith("services:\n  web:\n    ports: ['99999:80']\n    restart: maybe\n  api: {image: 5, oops: 1}\n"),
     });
@@ -346,7 +346,7 @@ describe("wrong input", () => {
     expect(cli.stderr).toContain(`${lines.length} problems`);
   });
 
-  test("a file that is not there, and no file at all, are told apart", async () => {
+  test("deploy has different errors for a missing -f file and for a directory without a Compose file", async () => {
     const cli = new Harness({ cwd: mkdtempSync(join(tmpdir(), "davit-cli-")) });
     expect(await cli.run("deploy", "-f", "nope.yaml")).toBe(2);
     expect(await cli.run("deploy")).toBe(2);
@@ -354,7 +354,7 @@ describe("wrong input", () => {
     expect(cli.stderr).toContain("there is no Compose file in this directory");
   });
 
-  test("slips around Compose files are told with what to do instead", async () => {
+  test("common mistakes in passing Compose files are reported with a hint", async () => {
     const cwd = folderWith("services: {web: {image: app}}\n");
     const outcomes: string[] = [];
     for (const argv of [
@@ -379,7 +379,7 @@ describe("wrong input", () => {
     ]);
   });
 
-  test("what does not exist ends with 3, what exists already or has changed with 4", async () => {
+  test("a command exits with 3 when a resource does not exist, and with 4 when it already exists", async () => {
     const { cli } = await shop();
     expect(await cli.run("service", "inspect", "shop_api")).toBe(3);
     expect(await cli.run("stack", "rm", "nope")).toBe(3);
@@ -388,7 +388,7 @@ describe("wrong input", () => {
     expect(cli.stderr).toContain('"code": "already_exists"');
   });
 
-  test("a coordinator that does not answer ends with 5 and says what to start", async () => {
+  test("a command exits with 5 and suggests davit up when the coordinator is unreachable", async () => {
     const { createClient } = await import("../../src/client/client.ts");
     const cli = new Harness({ client: createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" }) });
     expect(await cli.run("node", "ls", "--json")).toBe(5);

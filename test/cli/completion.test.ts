@@ -1,4 +1,4 @@
-// Completion of words in a shell.
+// Tests shell completion.
 
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,8 +15,8 @@ async function offered(cli: Harness, ...typed: string[]): Promise<readonly strin
   return cli.stdout.split("\n").filter((line) => line !== "");
 }
 
-describe("what a shell offers", () => {
-  test("commands, verbs, flags and the values of flags", async () => {
+describe("completion candidates", () => {
+  test("shell completion offers commands, subcommands, flags and flag values", async () => {
     const cli = new Harness();
     expect(await offered(cli, "")).toEqual(expect.arrayContaining(["up", "deploy", "node", "service", "completion"]));
     expect(await offered(cli, "no")).toEqual(["node"]);
@@ -27,7 +27,7 @@ describe("what a shell offers", () => {
     expect(await offered(cli, "--host", "/run/x.sock", "node", "l")).toEqual(["ls", "label"]);
   });
 
-  test("names of nodes, services and stacks, asked of the coordinator", async () => {
+  test("shell completion fetches the names of nodes, services and stacks from the coordinator", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web"), serviceOf("shop", "api")]));
@@ -38,7 +38,7 @@ describe("what a shell offers", () => {
     expect(await offered(cli, "stack", "rm", "s")).toEqual(["shop"]);
   });
 
-  test("nothing, without a word of complaint, where there is nothing to offer", async () => {
+  test("shell completion prints nothing, not even an error, when there are no candidates", async () => {
     const cli = new Harness();
     expect(await offered(cli, "nonsense", "")).toEqual([]);
     expect(await offered(cli, "node", "drain", "n")).toEqual([]);
@@ -46,8 +46,8 @@ describe("what a shell offers", () => {
   });
 });
 
-describe("scripts", () => {
-  test("are there for three shells and no other", async () => {
+describe("completion scripts", () => {
+  test("completion scripts exist for bash, zsh and fish, and other shells are rejected", async () => {
     const cli = new Harness();
     for (const shell of ["bash", "zsh", "fish"]) {
       cli.stdout = "";
@@ -58,12 +58,12 @@ describe("scripts", () => {
     expect(cli.stderr).toContain("there is no completion script for 'tcsh': write bash, zsh, fish");
   });
 
-  test("bash completes with them what is typed so far", async () => {
+  test("the bash completion script passes the typed words to davit and offers the matching candidates", async () => {
     const cli = new Harness();
     await cli.run("completion", "bash");
     const folder = mkdtempSync(join(tmpdir(), "davit-completion-"));
     writeFileSync(join(folder, "davit.bash"), cli.stdout);
-    // stands for davit: shows which words it was asked about, then offers some
+    // A fake davit that records its arguments and prints some candidates.
     writeFileSync(
       join(folder, "davit"),
       `#!/bin/sh\nprintf '%s|' "$@" >> ${folder}/asked\nprintf 'logs\\nls\\nscale\\n'\n`,

@@ -1,11 +1,12 @@
-// The machine of a coordinator in memory, as davit upgrade asks and changes it: what lies in the binary's place, and what runs.
+// Simulates the coordinator's machine in memory for the tests of davit upgrade. Tracks which binary is installed and
+// which is running.
 
 import { createHash } from "node:crypto";
 import { gunzipSync } from "node:zlib";
 import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
 import type { ExecOptions } from "../../src/ports/host-shell.ts";
 
-/** A program for x64 as far as its header goes (elf(5)). */
+/** A fake binary that starts like an x64 ELF header (see elf(5)). */
 export const NEW = Buffer.concat([
   Buffer.from("\u007fELF"),
   Buffer.alloc(14),
@@ -15,7 +16,7 @@ export const NEW = Buffer.concat([
 
 export const hash = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
 
-/** A machine with a coordinator: what is in its place, and what runs. */
+/** A fake coordinator machine with an installed, a running and a previous binary. */
 export class CoordinatorMachine {
   unit = "davit.service";
   package = "";
@@ -23,7 +24,7 @@ export class CoordinatorMachine {
   installed = hash("old");
   running = hash("old");
   previous = "";
-  /** As the installed davit prints them; the first version prints none. */
+  /** The format versions as the installed davit prints them. The first version of davit prints none. */
   formats = "";
   readonly done: string[] = [];
 

@@ -1,4 +1,5 @@
-// A Compose file from the browser gets nothing of the user's machine, and is deployed only as it was planned.
+// Tests that a Compose file uploaded in the dashboard cannot access the user's machine, and is deployed only as
+// planned.
 
 import { existsSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -27,7 +28,7 @@ async function machine() {
   return { client, cwd, send };
 }
 
-test("every key that names a file of this machine is refused", async () => {
+test("an uploaded Compose file is rejected for every key that refers to a local file", async () => {
   const { send, cwd } = await machine();
   const file = join(cwd, ".env");
   const cases: readonly (readonly [object, object?])[] = [
@@ -45,7 +46,7 @@ test("every key that names a file of this machine is refused", async () => {
     expect(JSON.stringify((await refusal(send(web, top))).details)).toContain("reads nothing on this machine");
 });
 
-test("a function and the command of a secret are refused, and nothing runs", async () => {
+test("an uploaded Compose file with a function or a secret command is rejected, and the command does not run", async () => {
   const { send, cwd } = await machine();
   const secrets = { a: { "x-davit": { command: ["/usr/bin/touch", join(cwd, "ran")] } } };
   expect((await refusal(send({ secrets: ["a"] }, { secrets }))).details[0]?.message).toContain("runs none");
@@ -54,7 +55,7 @@ test("a function and the command of a secret are refused, and nothing runs", asy
   expect(existsSync(join(cwd, "ran"))).toBe(false);
 });
 
-test("variables and files come from the upload alone", async () => {
+test("an uploaded Compose file gets variables and files only from the upload", async () => {
   const { send, client } = await machine();
   const web = { environment: ["A=${IN_SHELL}${IN_FILE}${GIVEN}", "IN_SHELL"], env_file: "web.env", secrets: ["a"] };
   const upload = { ...NEW, variables: "GIVEN=yes${IN_SHELL}\r\n", files: [{ name: "web.env", data: btoa("B=2") }] };
@@ -64,7 +65,7 @@ test("variables and files come from the upload alone", async () => {
   expect(mounts).toMatchObject([{ kind: "secret" }]);
 });
 
-test("a plan changes nothing, and is refused after somebody else has changed the stack", async () => {
+test("planning an upload changes nothing, and confirming the plan fails if the stack has changed since", async () => {
   const { send, client } = await machine();
   await send({});
   expect(await client("GET /v1/services")).toEqual([]);
@@ -74,7 +75,7 @@ test("a plan changes nothing, and is refused after somebody else has changed the
     expect((await refusal(send({}, {}, seen))).code).toBe("out_of_sequence");
 });
 
-test("a stack without a name or an active service is refused", async () => {
+test("an uploaded stack without a name or without an active service is rejected", async () => {
   const { send } = await machine();
   expect((await refusal(send({}, {}, { name: "" }))).message).toContain("has no name");
   expect((await refusal(send({ profiles: ["a"] }))).message).toContain("no service is active");

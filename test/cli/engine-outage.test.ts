@@ -1,4 +1,4 @@
-// What the command line and the API show of a node whose container engine does not answer.
+// Tests how the CLI and the API show a node whose container engine does not respond.
 
 import { expect, test } from "vitest";
 import { applyChange } from "../../src/core/model/world.ts";
@@ -6,7 +6,10 @@ import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
-/** The only task runs on n1, whose agent reports that Docker is down and that the task's process is gone. */
+/**
+ * Starts a cluster whose only task is on n1. The agent of n1 reports that Docker is down and that the task's process
+ * has exited.
+ */
 async function outage(): Promise<Serving & { readonly cli: Harness }> {
   const serving = await serve();
   const { backend, client } = serving;
@@ -23,7 +26,7 @@ async function outage(): Promise<Serving & { readonly cli: Harness }> {
   return { ...serving, cli: new Harness({ client, nowMs: backend.nowMs() }) };
 }
 
-test("node ls, ps and service ls show the outage", async () => {
+test("node ls, ps and service ls show a Docker outage on a node", async () => {
   const { cli } = await outage();
   for (const command of [["node", "ls"], ["ps"], ["service", "ls"]]) expect(await cli.run(...command)).toBe(0);
   expect(cli.stdout).toMatch(/^n1 .* engine down .* Docker does not answer, .*systemctl status docker/m);
@@ -31,7 +34,7 @@ test("node ls, ps and service ls show the outage", async () => {
   expect(cli.stdout).toMatch(/shop_web .* 0\/1/);
 });
 
-test("the API and the metrics show the outage", async () => {
+test("the API and the metrics show a Docker outage on a node", async () => {
   const { client, url, tokenOf } = await outage();
   expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).engineTrouble).toContain("Docker does not answer");
   const metrics = await fetch(`${url}/v1/metrics`, { headers: { authorization: `Bearer ${await tokenOf("viewer")}` } });
@@ -40,7 +43,7 @@ test("the API and the metrics show the outage", async () => {
   );
 });
 
-test("a drain ends, and names the tasks that the node cannot stop", async () => {
+test("a drain finishes during a Docker outage and names the tasks that the node cannot stop", async () => {
   const { backend, cli } = await outage();
   const { state } = backend.model;
   const [task = expect.fail("there is a task")] = state.task.values();

@@ -1,4 +1,4 @@
-// A command in a task, with its streams and its exit code.
+// Tests davit service exec: its streams, terminal handling and exit code.
 
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
@@ -8,7 +8,7 @@ import { deploy, serve, until } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
-/** A service whose containers keep what they are sent, and say what they are told to. */
+/** Starts a service whose fake containers record their input and send the output that the test specifies. */
 async function running(options: HarnessOptions = {}) {
   const { backend, client } = await serve();
   backend.model.node("n1");
@@ -36,8 +36,8 @@ async function running(options: HarnessOptions = {}) {
   return { backend, cli: new Harness({ client, ...options }), asked, received, streams, say, end };
 }
 
-describe("a command in a container", () => {
-  test("gets its own flags, writes to the two streams, and gives its exit code", async () => {
+describe("davit service exec", () => {
+  test("service exec passes the command's flags on, forwards stdout and stderr, and returns the command's exit code", async () => {
     const { cli, asked, received, say, end } = await running();
     const done = cli.run("service", "exec", "-u", "root", "-w", "/srv", "shop_web", "ls", "-la", "--json");
     await until(() => received.includes(`${EXEC_FRAME.stdin}:`));
@@ -50,7 +50,7 @@ describe("a command in a container", () => {
     expect(cli.stderr).toBe("a warning\n");
   });
 
-  test("with -it has the keys as they are pressed and the window's size, and the terminal is given back", async () => {
+  test("service exec -it forwards raw keystrokes and the window size, and restores the terminal afterwards", async () => {
     const { cli, asked, received, end } = await running({ isTerminal: true, size: { columns: 100, rows: 30 } });
     const done = cli.run("service", "exec", "-it", "shop_web.2", "sh");
     await until(() => cli.onKey !== undefined);
@@ -69,14 +69,14 @@ describe("a command in a container", () => {
     expect(cli.terminalEvents).toEqual(["raw on", "input off", "resize off", "raw off"]);
   });
 
-  test("cannot have a terminal where there is none", async () => {
+  test("service exec -it is rejected without a terminal", async () => {
     const { cli, asked } = await running();
     expect(await cli.run("service", "exec", "-it", "shop_web", "sh")).toBe(2);
     expect(cli.stderr).toContain("--tty needs a terminal");
     expect(asked).toEqual([]);
   });
 
-  test("gives the terminal back when the connection breaks", async () => {
+  test("service exec restores the terminal when the connection breaks", async () => {
     const { cli, streams } = await running({ isTerminal: true });
     const done = cli.run("service", "exec", "-it", "shop_web", "sh");
     await until(() => cli.onKey !== undefined);
@@ -86,7 +86,7 @@ describe("a command in a container", () => {
     expect(cli.terminalEvents.at(-1)).toBe("raw off");
   });
 
-  test("needs a task that runs, and a service or task of that name", async () => {
+  test("service exec fails when no task is running or the name is unknown", async () => {
     const { backend, cli } = await running();
     backend.model.presence.clear();
     for (const task of backend.model.state.task.values()) backend.model.status(task.id, { state: "failed" });

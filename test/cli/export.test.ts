@@ -1,4 +1,4 @@
-// davit export --kubernetes as a user types it: what is printed where, what is written, what is refused.
+// Tests the command davit export --kubernetes: its output, the files it writes, and the input it rejects.
 
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,8 +26,8 @@ async function run(cwd: string, ...words: string[]) {
   return { code, stdout: cli.stdout, stderr: cli.stderr };
 }
 
-describe("what is printed", () => {
-  test("manifests on standard output, nothing else there, and all is well without a note", async () => {
+describe("export output", () => {
+  test("a complete export prints only manifests on standard output and nothing on standard error", async () => {
     const { code, stdout, stderr } = await run(folderWith(), "--kubernetes");
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout).toMatch(
@@ -36,7 +36,7 @@ describe("what is printed", () => {
     expect(stdout).toContain("kind: Deployment");
   });
 
-  test("notes on standard error, and in the data with --json", async () => {
+  test("export prints notes on standard error, or includes them in the output with --json", async () => {
     const folder = folderWith(`${COMPOSE}    stop_signal: SIGINT\n`);
     const printed = await run(folder, "--kubernetes");
     expect(printed.stderr).toBe(
@@ -47,13 +47,13 @@ describe("what is printed", () => {
     expect(JSON.parse(stdout)).toMatchObject({ manifests: [{}, {}, {}], notes: [{ at: "web: stop_signal" }] });
   });
 
-  test("the file may come from standard input", async () => {
+  test("export can read the Compose file from standard input", async () => {
     const cli = new Harness({ stdin: COMPOSE });
     expect(await cli.run("export", "--kubernetes", "-f", "-", "--image-pull-secret", "registry")).toBe(0);
     expect(cli.stdout).toContain("imagePullSecrets:\n        - name: registry\n");
   });
 
-  test("what a service waits for is said, in either form", async () => {
+  test("export adds a note for depends_on in both its short and long syntax", async () => {
     const db = "  db: { image: redis, healthcheck: { disable: true } }\n";
     for (const form of ["[db]", "{ db: { condition: service_healthy } }"]) {
       const { stdout } = await run(folderWith(`${COMPOSE}    depends_on: ${form}\n${db}`), "--kubernetes");
@@ -61,20 +61,20 @@ describe("what is printed", () => {
     }
   });
 
-  test("ports that are exposed only are ports of the Service", async () => {
+  test("export turns the ports under expose into ports of the Kubernetes Service", async () => {
     const { stdout } = await run(folderWith(`${COMPOSE}    expose: [3000, "4000-4001/udp"]\n`), "--kubernetes");
     for (const name of ["tcp-80", "tcp-3000", "udp-4000", "udp-4001"]) expect(stdout).toContain(`- name: ${name}\n`);
   });
 });
 
-describe("what is refused", () => {
-  test("an export to no system in particular", async () => {
+describe("rejected exports", () => {
+  test("export without a target format is rejected", async () => {
     const { code, stdout, stderr } = await run(folderWith());
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
     expect(stderr).toBe("davit: the format of the export is missing\n  hint: run davit export --kubernetes\n");
   });
 
-  test("anything that cannot be converted, when --strict was said", async () => {
+  test("export --strict fails when a setting cannot be converted", async () => {
     const folder = folderWith(`${COMPOSE}    stop_signal: SIGINT\n`);
     const { code, stdout, stderr } = await run(folder, "--kubernetes", "--strict");
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
@@ -93,15 +93,15 @@ describe("what is refused", () => {
     ["a way of publishing that there is not", ["--publish", "host"], "host"],
     ["a variable that no service has", ["--secret-env", "TOKEN"], "no service has such a variable"],
     ["a Compose file with a problem", ["-f", "missing.yaml"], "read missing.yaml"],
-  ])("%s is refused with the reason", async (_, words, reason) => {
+  ])("export rejects %s and gives the reason", async (_, words, reason) => {
     const { code, stdout, stderr } = await run(folderWith(), "--kubernetes", ...words);
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
     expect(stderr).toContain(reason);
   });
 });
 
-describe("what is written", () => {
-  test("a file for each manifest and one for the notes, and again over itself", async () => {
+describe("exported files", () => {
+  test("export --output writes one file per manifest and one for the notes, and can overwrite its own files", async () => {
     const folder = folderWith();
     const { code, stdout } = await run(folder, "--kubernetes", "--output", "out/k8s");
     expect({ code, stdout }).toEqual({ code: 0, stdout: "wrote 3 manifests. Next: kubectl apply -f out/k8s\n" });
@@ -118,7 +118,7 @@ describe("what is written", () => {
     expect((await run(folder, "--kubernetes", "-o", "out/k8s")).code).toBe(0);
   });
 
-  test("what an earlier export made, and this one does not, is named and left", async () => {
+  test("export warns about an obsolete file from an earlier export and does not delete it", async () => {
     const folder = folderWith();
     await run(folder, "--kubernetes", "-o", "out");
     writeFileSync(join(folder, "out", "mine.yaml"), "kind: Secret\n");
@@ -130,7 +130,7 @@ describe("what is written", () => {
     expect(readdirSync(join(folder, "out"))).toContain("service-web-published.yaml");
   });
 
-  test("what somebody else wrote is not written over, and then nothing is", async () => {
+  test("export writes nothing when it would overwrite a file that no export created", async () => {
     const folder = folderWith();
     mkdirSync(join(folder, "out"));
     writeFileSync(join(folder, "out", "service-web.yaml"), "kind: Service\n");
@@ -140,7 +140,7 @@ describe("what is written", () => {
     expect(readdirSync(join(folder, "out"))).toEqual(["service-web.yaml"]);
   });
 
-  test("a directory that cannot be made is reported", async () => {
+  test("export reports an output directory that it cannot create", async () => {
     const { code, stderr } = await run(folderWith(), "--kubernetes", "-o", "compose.yaml");
     expect(code).toBe(1);
     expect(stderr).toContain("davit: cannot write compose.yaml: ");

@@ -1,4 +1,5 @@
-// Folders beside a Compose file, from a real disk to a served API: what a deploy makes of them, and what the next one does.
+// Tests how the first and later deployments handle folders next to a Compose file. Uses real files and a test API
+// server.
 
 import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +11,7 @@ import { Harness } from "./harness.ts";
 
 type Project = {
   readonly folder: string;
-  /** Deploys, and gives the steps that change something. */
+  /** Deploys the project and returns the steps that change something. */
   readonly deploy: () => Promise<readonly string[]>;
   readonly cli: Harness;
 };
@@ -36,7 +37,7 @@ function fill(folder: string, files: number): void {
   for (let at = 0; at < files; at++) writeFileSync(join(folder, `${at}`), `${at}`);
 }
 
-test("the first deploy decides on a folder's volume: what the folder holds later, however much, changes nothing", async () => {
+test("the first deployment creates the volume for a writable folder, and later changes to the folder have no effect, however large", async () => {
   const { folder, deploy, cli } = await projectWith("['./data:/data']");
   expect(await deploy()).toContain("create shop_data: driver local");
   for (const files of [3, 300]) {
@@ -47,7 +48,7 @@ test("the first deploy decides on a folder's volume: what the folder holds later
   expect(cli.stderr).toContain("'./data' has more than 200 files, too many to copy to the nodes");
 });
 
-test("a folder with :ro is followed, and one that was written to begins anew from the disk once it is read-only", async () => {
+test("changes to a :ro folder update the service, and a writable folder that becomes :ro is read from the local disk again", async () => {
   const { folder, deploy, cli } = await projectWith("['./site:/site:ro']");
   fill(join(folder, "site"), 1);
   await deploy();

@@ -1,5 +1,5 @@
-// Runs commands of the command line in this process, with a client of a served API, an output that is kept, and a clock that only moves
-// when it is told to: short waits pass at once, longer ones when the test says so.
+// Runs CLI commands in this process, with a client for a test API server, captured output and a fake clock. Short
+// delays elapse immediately; longer ones elapse when the test advances the clock.
 
 import type { DavitClient } from "../../src/client/types.ts";
 import type { CliContext, StreamName, Terminal } from "../../src/cli/context.ts";
@@ -13,16 +13,16 @@ export type HarnessOptions = {
   readonly client?: DavitClient;
   readonly isTerminal?: boolean;
   readonly hasColor?: boolean;
-  /** Answers to questions, in order; absent: there is nobody to ask. */
+  /** Answers to prompts, in order. If absent, the CLI cannot prompt. */
   readonly answers?: readonly (string | undefined)[];
   readonly stdin?: string;
   readonly env?: Readonly<Record<string, string>>;
   readonly cwd?: string;
   readonly size?: { readonly columns: number; readonly rows: number };
   readonly nowMs?: number;
-  /** Delays that pass at once. Default: up to a second. */
+  /** Selects the delays that elapse immediately. Default: up to one second. */
   readonly passes?: (delayMs: number) => boolean;
-  /** The coordinator's machine; absent: it cannot be reached. */
+  /** The coordinator's machine. If absent, it is unreachable. */
   readonly coordinatorHost?: CoordinatorHost;
   readonly restorer?: Restorer;
 };
@@ -30,9 +30,9 @@ export type HarnessOptions = {
 export class Harness {
   stdout = "";
   stderr = "";
-  /** Everything in the order it was written, as a terminal gets it. */
+  /** Standard output and standard error in the order written, as a terminal receives them. */
   screen = "";
-  /** Bytes that were no text. */
+  /** Binary output. */
   readonly piped: Uint8Array[] = [];
   readonly asked: string[] = [];
   readonly terminalEvents: string[] = [];
@@ -51,7 +51,7 @@ export class Harness {
     this.nowMs = options.nowMs ?? 1_000_000;
   }
 
-  /** Runs a command to its end; gives its exit code. */
+  /** Runs a command to completion and returns its exit code. */
   async run(...argv: string[]): Promise<number> {
     return await runOn(argv, {
       contextFor: () => this.context(),
@@ -61,7 +61,7 @@ export class Harness {
     });
   }
 
-  /** Ctrl-C. */
+  /** Simulates Ctrl-C. */
   interrupt(): void {
     this.#interrupt?.();
   }
@@ -70,7 +70,7 @@ export class Harness {
     return this.#interrupt !== undefined;
   }
 
-  /** Lets every timer fire that is due within this time. */
+  /** Advances the clock and fires every timer that is due within this time. */
   elapse(ms: number): void {
     this.nowMs += ms;
     for (const [run, delayMs] of this.#timers) {
@@ -161,11 +161,14 @@ export class Harness {
   }
 }
 
-/** What a terminal shows after these writes: it knows line breaks, the way up, and clearing what is below. */
+/**
+ * Returns the text that a terminal shows after these writes. Supports line breaks, cursor up, and clearing the screen
+ * below the cursor.
+ */
 export function shownBy(writes: string): string {
   const lines: string[] = [""];
   let row = 0;
-  // the escape character as a visible one, so that patterns have no control characters
+  // Replaces the escape character with a visible one, so that the patterns need no control characters.
   for (const part of writes.replaceAll("\u001b[", "␛").split(/(\n|␛\d+A|␛0J)/)) {
     const up = /^␛(\d+)A$/.exec(part)?.[1];
     if (part === "\n") row += 1;

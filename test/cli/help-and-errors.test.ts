@@ -1,4 +1,5 @@
-// What the command line says to people who know Docker better than davit: help, and errors that name the right command.
+// Tests the CLI's help and error messages for users who know Docker better than davit. An error must name the right
+// command.
 
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,8 +8,8 @@ import { describe, expect, test } from "vitest";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
-describe("commands that do not exist, and missing words", () => {
-  test("commands of Docker and Swarm name davit's own", async () => {
+describe("unknown commands and missing arguments", () => {
+  test("a Docker or Swarm command fails with a suggestion of the davit equivalent", async () => {
     const meant: Readonly<Record<string, string>> = {
       "logs web": "davit service logs or davit job logs",
       "exec web sh": "davit service exec",
@@ -28,7 +29,7 @@ describe("commands that do not exist, and missing words", () => {
     }
   });
 
-  test("what is missing is named, and where to write it", async () => {
+  test("an error names the missing argument or flag value, and suggests a correction for a mistyped global flag", async () => {
     const cli = new Harness();
     for (const typed of ["service exec web", "certificate add shop", "certificate add shop --cert", "--hots x ps"])
       expect(await cli.run(...typed.split(" "))).toBe(2);
@@ -38,7 +39,7 @@ describe("commands that do not exist, and missing words", () => {
     expect(cli.stderr).toContain("davit: there is no flag --hots; did you mean --host?\n");
   });
 
-  test("the help of the coordinator is shown wherever help is asked for", async () => {
+  test("the help of davit up is shown for davit help up, and for up --help after a global flag", async () => {
     for (const typed of ["help up", "--host /run/davit.sock up --help"]) {
       const cli = new Harness();
       expect(await cli.run(...typed.split(" "))).toBe(0);
@@ -47,7 +48,7 @@ describe("commands that do not exist, and missing words", () => {
   });
 });
 
-/** Runs commands in a directory with this Compose file, on a coordinator without nodes. */
+/** Returns a CLI that runs in a directory with this Compose file, against a coordinator without nodes. */
 async function cliWith(compose: string): Promise<Harness> {
   const cwd = mkdtempSync(join(tmpdir(), "davit-errors-"));
   writeFileSync(join(cwd, "compose.yaml"), compose);
@@ -57,8 +58,8 @@ async function cliWith(compose: string): Promise<Harness> {
 
 const SHOP = "name: shop\nservices: {web: {image: web}}\n";
 
-describe("a result that would be false", () => {
-  test("lists of a stack that does not exist say so, and not that there is nothing yet", async () => {
+describe("misleading results", () => {
+  test("listing with --stack fails for an unknown stack instead of showing an empty list", async () => {
     const cli = await cliWith(SHOP);
     expect(await cli.run("deploy", "--detach")).toBe(0);
     for (const noun of ["service", "rollout", "job"]) expect(await cli.run(noun, "ls", "--stack", "nosuch")).toBe(3);
@@ -68,7 +69,7 @@ describe("a result that would be false", () => {
     expect(cli.stdout).toBe("stack shop has no jobs\n");
   });
 
-  test("a file whose services are all inactive is not deployed, and removes services only with a warning", async () => {
+  test("a Compose file without an active service cannot create a stack, and warns before it removes an existing stack's services", async () => {
     const cli = await cliWith("name: shop\nservices: {web: {image: web, profiles: [dev]}}\n");
     expect(await cli.run("deploy", "--dry-run")).toBe(2);
     expect(cli.stderr).toContain("cannot deploy shop: no service is active: web needs --profile dev\n");
@@ -78,7 +79,7 @@ describe("a result that would be false", () => {
     expect(cli.stdout).toContain("- service shop_web");
   });
 
-  test("an update that changes nothing is not called an update", async () => {
+  test("a service update without changes reports that there is nothing to change", async () => {
     const cli = await cliWith(SHOP);
     expect(await cli.run("deploy", "--detach")).toBe(0);
     cli.stdout = "";
@@ -91,7 +92,7 @@ describe("a result that would be false", () => {
   });
 });
 
-describe("errors that the coordinator finds in a stack", () => {
+describe("stack errors found by the coordinator", () => {
   test.each([
     [
       "night: {image: a, ports: ['80:80'], x-davit: {schedule: '0 3 * * *'}}",
@@ -103,7 +104,7 @@ describe("errors that the coordinator finds in a stack", () => {
       "b: port 80/tcp is also published by shop_a",
     ],
     ["a: {image: a, secrets: [pw]}\nsecrets: {pw: {external: true}}", "pw: there is no secret 'pw'"],
-  ])("come with file and line, and once: %s", async (services, message) => {
+  ])("a stack error found by the coordinator is reported once, with file and line: %s", async (services, message) => {
     const cli = await cliWith(`name: shop\nservices:\n  ${services}\n`);
     expect(await cli.run("deploy", "--dry-run")).not.toBe(0);
     expect(cli.stderr).toMatch(
@@ -113,7 +114,7 @@ describe("errors that the coordinator finds in a stack", () => {
     expect(cli.stderr.match(/davit secret create/g)?.length ?? 0).toBeLessThan(2);
   });
 
-  test("a wrong --name is not the file's fault", async () => {
+  test("an invalid --name is reported as an error in the flag, not in the Compose file", async () => {
     const cli = await cliWith(SHOP);
     expect(await cli.run("deploy", "--name", "My Shop")).toBe(2);
     expect(cli.stderr).toMatch(/^davit: 'My Shop' of --name is not a valid stack name\n {2}hint: use 1–63 characters/);

@@ -1,4 +1,5 @@
-// davit image and deploy --build against a served API: what is sent, what names mean, and when images go.
+// Tests davit image and deploy --build against a test API server: which data is uploaded, how names resolve, and when
+// images are removed.
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -43,14 +44,14 @@ async function user() {
   return { ...serving, cwd, run, write, push, imageIn, deployed };
 }
 
-test("a push sends only the layer that changed, and nothing for an image that is there", async () => {
+test("an image push sends only the changed layer, and nothing if the cluster already has the image", async () => {
   const { push } = await user();
   expect((await push(version("a"))).sentBytes).toBeGreaterThan(1_100_000);
   expect((await push(version("b"))).sentBytes).toBeLessThan(105_000);
   expect((await push(ociFiles("docker.io/library/app:1", [BASE, layerOf("b")]))).sentBytes).toBe(0);
 });
 
-test("a push continues in the middle of a layer", async () => {
+test("an interrupted image push resumes in the middle of a layer", async () => {
   const { push, client } = await user();
   const cut = gzipSync(BASE).subarray(0, 900_000);
   const blob = { digest: digestOf(BASE), sizeBytes: BASE.length, offset: 0 };
@@ -58,7 +59,7 @@ test("a push continues in the middle of a layer", async () => {
   expect((await push(version("a"))).sentBytes).toBeLessThan(1_050_000);
 });
 
-test("a name means the newest push from the next deployment on, and a rollback returns to the same image", async () => {
+test("an image name resolves to the newest push at the next deployment, and a rollback restores the previous image", async () => {
   const { push, deployed, imageIn, client } = await user();
   const first = await push(version("a"));
   expect(await deployed("shop", "app:1")).toBe(first.reference);
@@ -73,7 +74,7 @@ test("a name means the newest push from the next deployment on, and a rollback r
   await expect(deployed("blog", "davit.invalid/blog_web")).rejects.toThrow("is not in the cluster");
 });
 
-test("a token for one stack pushes and removes only images of that stack, which others do not see", async () => {
+test("a token limited to one stack can push and remove only that stack's images, which other stacks do not see", async () => {
   const { push, write, run, deployed, clientOf } = await user();
   const shared = await push(version("a"));
   const bound = await clientOf("deployer", "shop");
@@ -85,7 +86,7 @@ test("a token for one stack pushes and removes only images of that stack, which 
   expect(await deployed("shop", "app:1")).toMatch(new RegExp(`^(?!${shared.reference})davit`));
 });
 
-test("an image that a version needs only loses its name, and unused ones go after their time", async () => {
+test("removing an image that a service version needs removes only its name, and unused images are deleted after their retention period", async () => {
   const { push, run, deployed, backend, client } = await user();
   const used = await push(version("a"), "--name", "team/app");
   await deployed("shop", "team/app");
@@ -103,14 +104,14 @@ test("an image that a version needs only loses its name, and unused ones go afte
   expect((await run(["image", "ls"])).stdout).toMatch(/team\/app:latest@\w{12} .*shop_web +earlier/);
 });
 
-test("of several platforms the nodes' own is sent, and another one gets a warning", async () => {
+test("pushing a multi-platform image sends the nodes' platform, and an image for another platform causes a warning", async () => {
   const { push, run, write } = await user();
   expect((await push(ociFiles("app:1", [BASE], ["s390x", "amd64", "arm64"]))).platform).toBe("linux/amd64");
   await write(classicFiles("app:1", [BASE], "arm64"));
   expect((await run(["image", "push", "app.tar"])).stderr).toContain("is for linux/arm64, unlike n1");
 });
 
-test("a push of something wrong says what it is", async () => {
+test("image push explains why an archive, name or path is invalid", async () => {
   const { run, write } = await user();
   await write(classicFiles(undefined, [BASE]));
   const said = async (...argv: string[]) => (await run(["image", "push", ...argv])).stderr;
@@ -121,7 +122,7 @@ test("a push of something wrong says what it is", async () => {
   expect(await said("app")).toContain("docker command is not installed");
 });
 
-test("a service with build and no image needs --build once, which builds for the nodes' platform", async () => {
+test("a service with build but no image needs --build on its first deployment, which builds for the nodes' platform", async () => {
   const { run, write, cwd, imageIn } = await user();
   await write(version("a"));
   writeFileSync(join(cwd, "compose.yaml"), "name: shop\nservices: {web: {build: .}}");
@@ -142,7 +143,10 @@ const TAG = "registry.test/web:latest";
 const BUILDS_WEB = `name: shop\nservices:\n  web: {build: ., image: '${TAG}'}\n`;
 const pinned = (digit: string, name = TAG) => `${name}@sha256:${digit.repeat(64)}`;
 
-/** A user whose docker command pushes to a registry. `build("a")` deploys an image whose digest is all "a". */
+/**
+ * Sets up a user whose fake docker command pushes to a registry. `build("a")` deploys an image whose digest consists
+ * only of "a".
+ */
 async function registryUser(compose = BUILDS_WEB) {
   const made = await user();
   const { cwd, run, client } = made;
@@ -159,7 +163,7 @@ async function registryUser(compose = BUILDS_WEB) {
   return { ...made, edit, build, images };
 }
 
-test("--build deploys the digest that it pushed to a registry, and a rollback returns to the one before", async () => {
+test("deploy --build uses the digest that it pushed to a registry, and a rollback restores the previous digest", async () => {
   const { build, imageIn, run } = await registryUser();
   await build("a");
   expect(await imageIn("shop")).toBe(pinned("a"));
@@ -186,7 +190,7 @@ test("a deployment without --build keeps the pushed digest until the file names 
   expect(await imageIn("shop")).toBe("registry.test/web:v2");
 });
 
-test("a service that was deployed with a tag alone keeps it until the next --build", async () => {
+test("a service deployed with only an image tag keeps that tag until the next --build", async () => {
   const { build, imageIn, run } = await registryUser();
   await run(["deploy", "--detach"]);
   expect(await imageIn("shop")).toBe(TAG);
@@ -195,7 +199,7 @@ test("a service that was deployed with a tag alone keeps it until the next --bui
   expect(await imageIn("shop")).toBe(pinned("a"));
 });
 
-test("all services that name a built image get its digest, also by another spelling or tag, and when they are added later", async () => {
+test("every service that uses a built image gets its digest, even with another spelling or tag, or when added later", async () => {
   const compose = `${BUILDS_WEB.replace("build: .", "build: {tags: [team/web:2]}")}  worker: {image: registry.test/web}\n  tagged: {image: team/web:2}\n  other: {image: team/web:1}\n`;
   const { build, edit, images, run } = await registryUser(compose);
   await build("a");
@@ -210,7 +214,7 @@ test("all services that name a built image get its digest, also by another spell
   });
 });
 
-test("an image that the cluster stores under a registry's name replaces the pushed digest", async () => {
+test("an image stored in the cluster under a registry name takes precedence over the digest pushed to that registry", async () => {
   const { build, push, imageIn, run } = await registryUser();
   await build("a");
   const { reference } = await push(version("a"), "--name", TAG);
@@ -224,14 +228,14 @@ test("an image for a registry is built for the nodes' platform, without attestat
   expect(readFileSync(join(cwd, "calls"), "utf8")).toContain(`1 build --tag ${TAG} --platform linux/amd64 ${cwd}\n`);
 });
 
-test("--build deploys the tag with a warning if docker push prints no digest", async () => {
+test("deploy --build uses the tag and warns if docker push prints no digest", async () => {
   const { build, imageIn } = await registryUser();
   await build("a");
   expect((await build("?")).stderr).toContain(`warning: web: docker push printed no digest for ${TAG}`);
   expect(await imageIn("shop")).toBe(TAG);
 });
 
-test("an image is removed right after its stack, while nodes still have its containers", async () => {
+test("an image can be removed right after its stack is removed, while nodes still have its containers", async () => {
   const { push, run, deployed, backend, client } = await user();
   await push(version("a"));
   await deployed("shop", "app:1");

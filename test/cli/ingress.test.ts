@@ -1,4 +1,5 @@
-// What the ingress counts and logs, as people and Prometheus read it: summed and by node, with the nodes named that are missing, for who may.
+// Tests ingress statistics and access logs in the CLI and the Prometheus endpoint: totals, per-node values, warnings
+// about missing nodes, and authentication.
 
 import { describe, expect, test } from "vitest";
 import type { IngressFigures } from "../../src/core/model/ingress-figures.ts";
@@ -22,7 +23,7 @@ const FIGURES: IngressFigures = {
 
 type Shop = Serving & { readonly cli: () => Harness };
 
-/** A shop on three nodes, of which the third is lost. */
+/** Deploys the stack "shop" on three nodes, of which the third is lost. */
 async function shop(accessLog: boolean): Promise<Shop> {
   const serving = await serve();
   const { backend, client } = serving;
@@ -40,8 +41,8 @@ async function shop(accessLog: boolean): Promise<Shop> {
   return { ...serving, cli: () => new Harness({ client, nowMs: backend.nowMs() }) };
 }
 
-describe("figures", () => {
-  test("are summed over the nodes that answer, or shown by node, and who is missing is named", async () => {
+describe("ingress statistics", () => {
+  test("ingress stats shows totals or per-node values, and warns about nodes that are not included", async () => {
     const { cli } = await shop(false);
     const sum = cli();
     expect(await sum.run("ingress", "stats", "shop_web")).toBe(0);
@@ -54,7 +55,7 @@ describe("figures", () => {
     expect(await cli().run("ingress", "stats", "nosuch")).not.toBe(0);
   });
 
-  test("are there for Prometheus, a line for each service and node, with a token only", async () => {
+  test("the metrics endpoint requires a token and exports ingress statistics per service and node", async () => {
     const { url, tokenOf } = await shop(false);
     expect((await fetch(`${url}/v1/metrics`)).status).toBe(401);
     const response = await fetch(`${url}/v1/metrics`, {
@@ -73,7 +74,7 @@ describe("figures", () => {
       'davit_node_ready{node="n3"} 0',
     ])
       expect(text.split("\n")).toContain(line);
-    // every sample is of a family that was named before it, once
+    // Each metric family is declared once, and every sample is well-formed.
     const families = [...text.matchAll(/^# TYPE (\S+) (?:counter|gauge)$/gm)].map(([, name]) => name);
     expect(new Set(families).size).toBe(families.length);
     for (const line of text
@@ -84,8 +85,8 @@ describe("figures", () => {
   });
 });
 
-describe("the log of requests", () => {
-  test("has the lines of all nodes by time, and a node that is not reached is named", async () => {
+describe("the access log", () => {
+  test("ingress log merges the lines of all nodes by time and names unreachable nodes", async () => {
     const { cli, backend } = await shop(true);
     backend.accessLinesOf = (node, service) => {
       if (node.startsWith("n3")) throw new Error("it is not reached");
@@ -102,7 +103,7 @@ describe("the log of requests", () => {
     expect(log.stderr).toBe("davit: n3: no log: it is not reached\n");
   });
 
-  test("of a service without a logged route says how to have one", async () => {
+  test("ingress log explains how to enable access logs when no route of the service has them", async () => {
     const { cli } = await shop(false);
     const log = cli();
     expect(await log.run("ingress", "log", "shop_web")).toBe(0);

@@ -1,4 +1,4 @@
-// install.sh as a user runs it, with small stand-ins for the binaries.
+// Runs install.sh as a user would, with small fake binaries.
 
 import { createHash } from "node:crypto";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { expect, onTestFinished, test } from "vitest";
 const SCRIPT = join(import.meta.dirname, "../../install.sh");
 const NAMES = ["davit-linux-x64", "davit-linux-arm64", "davit-darwin-arm64"];
 
-/** A folder as `npm run build` leaves it, and a prefix to install into. */
+/** Creates a folder like the output of `npm run build`, and chooses a prefix to install into. */
 function release() {
   const root = mkdtempSync(join(tmpdir(), "davit-install-"));
   const dist = join(root, "dist");
@@ -23,7 +23,7 @@ function release() {
   return { root, dist, prefix: join(root, "prefix"), installed: join(root, "prefix/bin/davit") };
 }
 
-/** A `uname` that says so. */
+/** Creates a fake `uname` that reports this system and hardware. Returns its folder. */
 function machine(root: string, system: string, hardware: string): string {
   const bin = join(root, `${system}-${hardware}`);
   mkdirSync(bin);
@@ -50,7 +50,7 @@ test.each([
   ["Linux", "x86_64", "davit-linux-x64"],
   ["Linux", "aarch64", "davit-linux-arm64"],
   ["Darwin", "arm64", "davit-darwin-arm64"],
-])("on %s %s the binary for it is installed, and runs", async (system, hardware, name) => {
+])("install.sh installs a working binary for %s %s", async (system, hardware, name) => {
   const { root, dist, prefix, installed } = release();
   const { code, stdout } = await install(dist, prefix, { path: machine(root, system, hardware) });
   expect(code).toBe(0);
@@ -58,7 +58,7 @@ test.each([
   expect(Bun.spawnSync([installed]).stdout.toString()).toBe(`${name}\n`);
 });
 
-test("a second time nothing is changed, and a newer binary takes the old one's place", async () => {
+test("install.sh changes nothing on a second run, and replaces the binary when there is a newer one", async () => {
   const { root, dist, prefix, installed } = release();
   const path = machine(root, "Linux", "x86_64");
   await install(dist, prefix, { path });
@@ -74,7 +74,7 @@ test("a second time nothing is changed, and a newer binary takes the old one's p
   expect(readdirSync(join(prefix, "bin"))).toEqual(["davit"]);
 });
 
-test("a binary with another hash is refused, and what was installed stays", async () => {
+test("install.sh rejects a binary with a wrong hash and keeps the installed one", async () => {
   const { root, dist, prefix, installed } = release();
   const path = machine(root, "Linux", "x86_64");
   await install(dist, prefix, { path });
@@ -87,7 +87,7 @@ test("a binary with another hash is refused, and what was installed stays", asyn
   expect(Bun.spawnSync([installed]).stdout.toString()).toBe("davit-linux-x64\n");
 });
 
-test("sums that are not the ones known from elsewhere are refused", async () => {
+test("install.sh rejects a SHA256SUMS file that does not match DAVIT_SHA256", async () => {
   const { root, dist, prefix } = release();
   const path = machine(root, "Linux", "x86_64");
   const sums = createHash("sha256")
@@ -100,7 +100,7 @@ test("sums that are not the ones known from elsewhere are refused", async () => 
   expect(await install(dist, prefix, { path, env: { DAVIT_SHA256: sums } })).toMatchObject({ code: 0 });
 });
 
-test("a machine without a binary, an empty folder and a prefix that cannot be written are named", async () => {
+test("install.sh reports an unsupported platform, a missing release folder and an unwritable prefix", async () => {
   const { root, dist, prefix } = release();
   expect((await install(dist, prefix, { path: machine(root, "Linux", "riscv64") })).stderr).toContain(
     "davit does not run on riscv64",
@@ -122,7 +122,7 @@ test("a machine without a binary, an empty folder and a prefix that cannot be wr
   });
 });
 
-test("it fetches from a server too, and says what could not be had", async () => {
+test("install.sh can download from a server, and names a file that it cannot download", async () => {
   const { root, dist, prefix, installed } = release();
   const server = Bun.serve({
     port: 0,

@@ -1,4 +1,5 @@
-// The coordinator's service: options survive the way into the file that systemd reads, and stay when it is installed again.
+// Tests the options of the coordinator's systemd service: they are written to its environment file unchanged, and a
+// reinstallation keeps them.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -7,7 +8,7 @@ import { readOptions, renderOptions, renderUnit } from "../../src/cli/system/uni
 
 const UNIT = renderUnit("/usr/local/bin/davit");
 
-test("any option is read back as it was written, or refused", () => {
+test("a coordinator option written to /etc/default/davit is read back unchanged, or rejected if it has special characters", () => {
   const value = fc.string({ unit: "grapheme" }).filter((text) => !text.startsWith("--"));
   fc.assert(
     fc.property(fc.dictionary(fc.constantFrom("--data-dir", "--acme-ca", "--acme-email"), value), (flags) => {
@@ -18,12 +19,12 @@ test("any option is read back as it was written, or refused", () => {
   );
 });
 
-test("options that a person wrote into the file are understood", () => {
+test("coordinator options written by hand into /etc/default/davit are parsed", () => {
   const file = "# mine\nDAVIT_OPTIONS='--accept-lost-changes --listen=off  --mesh-port 51821'\n";
   expect(readOptions(UNIT, file)).toEqual({ "--accept-lost-changes": "", "--listen": "off", "--mesh-port": "51821" });
 });
 
-test("an installation without options keeps those of before, and one option changes that one only", () => {
+test("a reinstallation keeps the previous coordinator options and changes only those that are given", () => {
   const first = "[Service]\nExecStart=/usr/local/bin/davit up --data-dir /srv/davit --listen off\nRestart=always\n";
   const before = readOptions(first, "");
   expect(mergeFlags(before, {}, "/root")).toEqual({ "--data-dir": "/srv/davit", "--listen": "off" });

@@ -1,4 +1,4 @@
-// The verbs of jobs against a served API, and their tables.
+// Tests the davit job commands against a test API server, and the tables that they print.
 
 import { describe, expect, test } from "vitest";
 import { renderGraph, renderRuns } from "../../src/cli/job.ts";
@@ -30,7 +30,7 @@ async function shop(): Promise<Serving & { readonly cli: Harness }> {
   return { ...serving, cli: new Harness({ client: serving.client, nowMs: model.nowMs }) };
 }
 
-/** Ends every task that runs. */
+/** Ends every running task, as completed or as failed. */
 function endAll({ backend }: Serving, isFine: boolean): void {
   for (const task of backend.model.state.task.values()) {
     if (task.desired !== "running") continue;
@@ -41,7 +41,7 @@ function endAll({ backend }: Serving, isFine: boolean): void {
 }
 
 describe("davit job", () => {
-  test("ls shows when each runs, and what follows what; without jobs it says what makes one", async () => {
+  test("job ls shows schedules and dependencies, and explains how to define a job when there are none", async () => {
     const { cli } = await shop();
     expect(await cli.run("job", "ls")).toBe(0);
     expect(cli.stdout).toMatch(/shop_backup +0 3 \* \* \* \(Europe\/Berlin\) +idle +2026-01-06T02:00Z/);
@@ -56,7 +56,7 @@ describe("davit job", () => {
     );
   });
 
-  test("run waits for the run that was asked for, and ends as it does", async () => {
+  test("job run waits for the requested run, and its exit code shows whether the run succeeded", async () => {
     const serving = await shop();
     const { cli, backend } = serving;
     for (const [isFine, code] of [
@@ -75,7 +75,7 @@ describe("davit job", () => {
     expect(cli.stdout).toMatch(/^RUN +STATE[^\n]*\n2 +failed +requested[^\n]*exit code 3\n1 +succeeded +requested/);
   });
 
-  test("suspend and resume say what they did, and history what comes next", async () => {
+  test("job suspend and job resume confirm the change, and job history shows the next scheduled run", async () => {
     const { cli, backend } = await shop();
     await cli.run("job", "history", "shop_backup");
     await cli.run("job", "suspend", "shop_backup");
@@ -88,7 +88,7 @@ describe("davit job", () => {
     expect(cli.stdout).toContain("shop_backup runs again as scheduled");
   });
 
-  test("what is no job, and what is no run, is refused with the way out", async () => {
+  test("job commands reject an unknown job and an invalid or unknown run number, with a hint", async () => {
     const { cli } = await shop();
     expect(await cli.run("job", "run", "nothing")).toBe(3);
     expect(await cli.run("job", "logs", "shop_backup", "--run", "x")).toBe(2);
@@ -98,7 +98,7 @@ describe("davit job", () => {
   });
 });
 
-describe("tables of jobs", () => {
+describe("job tables", () => {
   const run: RunView = {
     number: 7,
     version: 2,
@@ -111,7 +111,7 @@ describe("tables of jobs", () => {
     wanted: 3,
   };
 
-  test("a run says for how many ticks it stands, and when they are too many to count, that they are", () => {
+  test("the job history shows how many missed scheduled times a run covers, and marks counts at the limit with 'or more'", () => {
     const text = renderRuns([{ ...run, missed: 29 }, { ...run, missed: 1_000 }, run], NOW_MS).split("\n");
     expect(text.map((line) => line.split(/ {2,}/)[2])).toEqual([
       "CAUSE",
@@ -121,7 +121,7 @@ describe("tables of jobs", () => {
     ]);
   });
 
-  test("a graph of many ways to the same job is as long as its ways, and no longer", () => {
+  test("the job graph prints one line per dependency, even when many paths lead to the same job", () => {
     const jobs = Array.from({ length: 40 }, (_, at): JobView => {
       const level = Math.floor(at / 2);
       const after = level === 0 ? [] : [`j${2 * level - 2}`, `j${2 * level - 1}`];

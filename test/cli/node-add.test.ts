@@ -1,4 +1,4 @@
-// Joins as the command line shows and mends them.
+// Tests davit node add: its progress output, its prompts, and its handling of failed joins.
 
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -28,7 +28,7 @@ type Joining = Serving & {
   readonly add: (...words: string[]) => Promise<number>;
 };
 
-/** A coordinator whose joins fail as `failWith` says for each request. */
+/** Starts a coordinator that fails a join whenever `failWith` returns an error for the request. */
 async function joining(
   options: HarnessOptions = {},
   failWith: (request: JoinRequest) => DavitError | undefined = () => undefined,
@@ -57,7 +57,7 @@ async function joining(
 
 const keyOf = (host: string): string => Buffer.from(host).toString("base64");
 
-/** Refuses a request that does not know the host's key, as the coordinator does. */
+/** Returns the coordinator's error for a request whose known hosts lack the host's key. */
 function refusalOfKey({ knownHosts, host: target }: JoinRequest, host = target): DavitError | undefined {
   const message = `${host} ssh-ed25519 ${keyOf(host)}`;
   if (knownHosts.includes(message)) return undefined;
@@ -72,8 +72,8 @@ function refusalOfKey({ knownHosts, host: target }: JoinRequest, host = target):
   );
 }
 
-describe("joining hosts", () => {
-  test("several are joined at once, each step a line with its host", async () => {
+describe("davit node add", () => {
+  test("node add joins several hosts at once and prints each step on a line with its host", async () => {
     const { cli, add, requests, backend } = await joining();
     expect(await add("root@10.0.0.11", "web-2", "--label", "disk=ssd")).toBe(0);
     expect(requests.map(({ user, host, port, labels }) => ({ user, host, port, labels }))).toEqual([
@@ -92,7 +92,7 @@ describe("joining hosts", () => {
     expect(backend.model.state.node.size).toBe(2);
   });
 
-  test("on a terminal finished steps stay and the running ones vanish", async () => {
+  test("node add on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
     const { cli, add } = await joining({ isTerminal: true });
     expect(await add("root@n1", "--name", "first")).toBe(0);
     expect(cli.screen).toContain("root@n1  engine: installing docker.io …");
@@ -107,7 +107,7 @@ describe("joining hosts", () => {
     );
   });
 
-  test("a host that fails does not stop the others; all failures come together with their ways out", async () => {
+  test("node add continues with the other hosts when one fails, and lists all failures with their hints at the end", async () => {
     const { cli, add } = await joining({}, ({ host }) =>
       host === "bad"
         ? new DavitError("preflight_failed", "join bad: 2 problems", {
@@ -124,7 +124,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).toContain("run the same command again");
   });
 
-  test("a host that is a node already is left as it is, unless it is known under another address", async () => {
+  test("node add skips a host that is already a node, but fails if the node is registered under another address", async () => {
     const message = "the host is already node n1 of this cluster";
     const details = [{ where: "membership", kind: "already_node", node: "n1", message } as const];
     const { cli, add, backend, requests } = await joining(
@@ -142,7 +142,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).toContain("1 of 2 hosts could not be added");
   });
 
-  test("a node that is ready is not even looked at", async () => {
+  test("node add does not contact a host that is already a ready node", async () => {
     const { cli, add, backend, requests } = await joining();
     backend.model.node("n1");
     expect(await add("root@10.0.0.11")).toBe(0);
@@ -150,7 +150,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).toContain("root@10.0.0.11  it is node n1 already: nothing to do\n");
   });
 
-  test("keys of several new hosts are shown in one table and asked about once, also where a host fails or is known", async () => {
+  test("node add shows all new host keys in one table and prompts once, even if other hosts fail or are already known", async () => {
     const { cli, add, requests } = await joining({ answers: ["y"], isTerminal: true }, (request) =>
       request.host === "off"
         ? new DavitError("ssh_failed", "cannot connect to root@off: the host cannot be reached")
@@ -175,7 +175,7 @@ describe("joining hosts", () => {
     expect(shownBy(cli.screen)).not.toContain("not known");
   });
 
-  test("the key of a refusal is found in the coordinator's answer, and the host is let in with it and no other", () => {
+  test("the key in an unknown-host-key error can be extracted, and the host is then accepted with that key only", () => {
     const target = { user: "root", host: "10.0.0.11", port: 2222 };
     const [first, other] = [createKeyPair("").publicKey, createKeyPair("").publicKey].map((line) =>
       Buffer.from(line.split(" ")[1] ?? "", "base64"),
@@ -188,7 +188,7 @@ describe("joining hosts", () => {
     expect(refusalOfHostKey(known, target, other)?.message).toContain("host key");
   });
 
-  test("a host behind a new one is asked about after it", async () => {
+  test("node add prompts for the key of a new jump host first, then for the hosts behind it", async () => {
     const { cli, add } = await joining(
       { answers: ["y", "y"] },
       (request) => refusalOfKey(request, "hop") ?? refusalOfKey(request),
@@ -197,14 +197,14 @@ describe("joining hosts", () => {
     expect(cli.asked.map((question) => question.match(/^\w+(?= +ssh-)/gm))).toEqual([["hop"], ["n1", "n2"]]);
   });
 
-  test("host keys that the user does not accept keep the hosts out, and one line says so", async () => {
+  test("node add adds no host and prints one error line when the user declines the host keys", async () => {
     const { cli, add, requests } = await joining({ answers: ["no"] }, (request) => refusalOfKey(request));
     expect(await add("root@n1", "root@n2")).toBe(1);
     expect(requests).toHaveLength(2);
     expect(cli.stderr).toBe("davit: no host was added: you did not accept the host keys\n");
   });
 
-  test("what other hosts do while a question is on the terminal is printed after it", async () => {
+  test("join progress that arrives during a prompt is printed after the prompt", async () => {
     const cli = new Harness({ isTerminal: true });
     const board = new JoinBoard(cli.context());
     board.step("n1", { step: "agent", state: "started", message: "upload the agent", elapsedMs: 0 });
@@ -217,7 +217,7 @@ describe("joining hosts", () => {
     expect(shownBy(cli.screen)).toBe("n1  agent: uploaded\nn1  start: start the agent …\n");
   });
 
-  test("without a terminal a long step says every ten seconds how far it is", () => {
+  test("without a terminal, a long join step prints its progress every ten seconds", () => {
     const cli = new Harness();
     const board = new JoinBoard(cli.context());
     const ages = [0, 4_000, 10_000, 12_000, 21_000];
@@ -226,7 +226,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).toBe("n1  agent: sent 10000 bytes …\nn1  agent: sent 21000 bytes …\n");
   });
 
-  test("a suggestion to rebalance follows where tasks would run better on the new node", async () => {
+  test("node add suggests davit rebalance when that would move tasks, except with --json", async () => {
     const { cli, add, backend, client } = await joining();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 4 })]));
@@ -238,7 +238,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).not.toContain("rebalance");
   });
 
-  test("without a terminal an unknown host key is refused unless it was accepted beforehand", async () => {
+  test("without a terminal, node add rejects an unknown host key unless --accept-host-key is given", async () => {
     const refuse = (request: JoinRequest) => (request.acceptNewHostKey ? undefined : refusalOfKey(request));
     const { cli, add } = await joining({}, refuse);
     expect(await add("root@n1")).toBe(1);
@@ -246,7 +246,7 @@ describe("joining hosts", () => {
     expect(await add("root@n1", "--accept-host-key")).toBe(0);
   });
 
-  test("a sudo password is asked for until it is right, or read from standard input", async () => {
+  test("node add prompts for the sudo password again after a wrong one, or reads it from standard input", async () => {
     const check = ({ sudoPassword }: JoinRequest) =>
       sudoPassword === "right"
         ? undefined
@@ -270,7 +270,7 @@ describe("joining hosts", () => {
     expect(await silent.add("admin@n1")).toBe(1);
   });
 
-  test("Ctrl-C stops the joins and says how to go on", async () => {
+  test("Ctrl-C stops node add, which then explains how to continue", async () => {
     const { cli, backend, add } = await joining();
     backend.join = (_request, _onProgress, ...rest: readonly unknown[]) =>
       new Promise((_resolve, reject) => {
@@ -282,7 +282,7 @@ describe("joining hosts", () => {
     expect(cli.stderr).toContain("run the same command again to continue");
   });
 
-  test("wrong words are refused before any host is asked", async () => {
+  test("node add rejects invalid arguments before it contacts any host", async () => {
     const { cli, add, requests } = await joining();
     expect(await add("root@n1", "root@n2", "--name", "one")).toBe(2);
     expect(await add("root@n1", "--label", "ssd")).toBe(2);
@@ -294,12 +294,12 @@ describe("joining hosts", () => {
   });
 });
 
-describe("a key with a passphrase", () => {
+describe("SSH keys with a passphrase", () => {
   const PASSPHRASE = "correct horse";
 
   async function locked(type: string): Promise<{ readonly path: string; readonly publicKey: string }> {
     const path = join(mkdtempSync(join(tmpdir(), "davit-key-")), "id");
-    // few rounds and bits: a busy machine takes a minute for the usual ones
+    // Uses few rounds and bits, because the defaults take a minute on a busy machine.
     const cheap = ["-a", "1", ...(type === "rsa" ? ["-b", "1024"] : [])];
     const argv = ["ssh-keygen", "-q", ...cheap, "-t", type, "-N", PASSPHRASE, "-C", "me@here", "-f", path];
     const made = Bun.spawnSync(argv);
@@ -307,7 +307,7 @@ describe("a key with a passphrase", () => {
     return { path, publicKey: (await Bun.file(`${path}.pub`).text()).split(" ").slice(0, 2).join(" ") };
   }
 
-  /** Refuses requests without the private key. */
+  /** Starts a coordinator that rejects join requests without a private key. */
   async function keyed(options: HarnessOptions) {
     return await joining(options, ({ identities }) =>
       identities.some((text) => text.includes("PRIVATE KEY"))
@@ -316,19 +316,22 @@ describe("a key with a passphrase", () => {
     );
   }
 
-  test.each(["ed25519", "rsa", "ecdsa"])("is unlocked by a question on the terminal: %s", async (type) => {
-    const { publicKeyLine } = await import("../ssh/public-key.ts");
-    const { path, publicKey } = await locked(type);
-    const { cli, requests } = await keyed({ answers: ["wrong", PASSPHRASE] });
-    expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);
-    expect(cli.asked).toEqual(Array(2).fill(`passphrase of ${path} (empty: go on without it): `));
-    const given = requests.at(-1)?.identities[0] ?? "";
-    expect(given).not.toContain("ENCRYPTED");
-    expect(publicKeyLine(given)).toBe(publicKey);
-    expect(cli.screen).not.toContain(PASSPHRASE);
-  });
+  test.each(["ed25519", "rsa", "ecdsa"])(
+    "node add prompts for the passphrase of an encrypted %s key and decrypts it",
+    async (type) => {
+      const { publicKeyLine } = await import("../ssh/public-key.ts");
+      const { path, publicKey } = await locked(type);
+      const { cli, requests } = await keyed({ answers: ["wrong", PASSPHRASE] });
+      expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);
+      expect(cli.asked).toEqual(Array(2).fill(`passphrase of ${path} (empty: go on without it): `));
+      const given = requests.at(-1)?.identities[0] ?? "";
+      expect(given).not.toContain("ENCRYPTED");
+      expect(publicKeyLine(given)).toBe(publicKey);
+      expect(cli.screen).not.toContain(PASSPHRASE);
+    },
+  );
 
-  test("is named in the error when there is nobody to ask", async () => {
+  test("node add names an encrypted key in its error when it cannot prompt for the passphrase", async () => {
     const { path } = await locked("ed25519");
     const { cli } = await keyed({});
     expect(await cli.run("node", "add", "--identity", path, "root@n1")).toBe(1);

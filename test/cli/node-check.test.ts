@@ -1,4 +1,4 @@
-// davit node check: which ways are measured, what is shown of them, and how it ends.
+// Tests davit node check: which connections it measures, what it prints, and its exit code.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -20,7 +20,7 @@ async function three(): Promise<Serving & { readonly cli: Harness; readonly aske
 }
 
 describe("node check", () => {
-  test("of all nodes measures every way in both directions, of one those from and to it, of two those between them", async () => {
+  test("node check measures both directions: between all nodes with --all, to and from one given node, or between two given nodes", async () => {
     const { cli, asked } = await three();
     expect(await cli.run("node", "check", "--all")).toBe(0);
     expect(asked.splice(0)).toEqual(["n1 n2", "n1 n3", "n2 n1", "n2 n3", "n3 n1", "n3 n2"]);
@@ -30,7 +30,7 @@ describe("node check", () => {
     expect(asked).toEqual(["n1 n3", "n3 n1"]);
   });
 
-  test("shows what was measured, and what is wrong in words with a hint, and ends with an error", async () => {
+  test("node check prints its measurements, and for a bad connection explains the problem, gives a hint and exits with 1", async () => {
     const { cli, backend } = await three();
     const good = backend.measureOf;
     backend.measureOf = (peer) =>
@@ -45,7 +45,7 @@ describe("node check", () => {
     expect(cli.stdout).toContain("  hint: lower the MTU");
   });
 
-  test("goes on past a node that cannot be asked", async () => {
+  test("node check continues when one node is unreachable", async () => {
     const { cli, backend, asked } = await three();
     const measure = backend.measurePeer.bind(backend);
     backend.measurePeer = (id, peer, withStream) =>
@@ -59,7 +59,7 @@ describe("node check", () => {
     expect(asked).toEqual(["n2 n1"]);
   });
 
-  test("of nothing, of one node alone, and of a node that is not there says what to do", async () => {
+  test("node check fails with a clear error without arguments, for an unknown node, and in a single-node cluster", async () => {
     const { cli } = await three();
     expect(await cli.run("node", "check")).toBe(2);
     expect(cli.stderr).toContain("davit node check --all");

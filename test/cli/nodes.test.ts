@@ -1,10 +1,10 @@
-// What the command line shows of nodes, and of hosts that are about to become nodes.
+// Tests how the CLI shows nodes and hosts that are still joining.
 
 import { expect, test } from "vitest";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
-test("hosts that join are listed with what is done on them, until they are nodes", async () => {
+test("node ls lists joining hosts with their current steps until they become nodes", async () => {
   const { client, backend } = await serve();
   const cli = new Harness({ client, nowMs: 42_000 });
   const steps = new Map([
@@ -25,7 +25,7 @@ test("hosts that join are listed with what is done on them, until they are nodes
   expect(cli.stdout.match(/10\.0\.0\.11/g)).toHaveLength(1);
 });
 
-test("node inspect shows the agent's key as fields, and with --json as the API gives it", async () => {
+test("node inspect shows the agent key as an object, and with --json as the string that the API returns", async () => {
   const { client, backend } = await serve();
   const cli = new Harness({ client });
   const id = backend.model.node("n1");

@@ -1,4 +1,4 @@
-// The command line as a process of its own: what pipes, missing terminals and signals do to it.
+// Runs the CLI as a separate process to test its behaviour with pipes, without a terminal, and with invalid settings.
 
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,7 +25,7 @@ function shell(script: string, cwd: string, env: Readonly<Record<string, string>
   return { code: child.exitCode, stdout: child.stdout.toString(), stderr: child.stderr.toString() };
 }
 
-test("a slow reader of a pipe gets all of a large output", () => {
+test("a slow reader of a pipe receives all of a large CLI output", () => {
   const { code, stdout } = shell("$DAVIT stack config --json | (sleep 0.3; cat)", folderWithLargeFile());
   expect(code).toBe(0);
   expect(
@@ -33,12 +33,12 @@ test("a slow reader of a pipe gets all of a large output", () => {
   ).toHaveLength(SERVICES);
 });
 
-test("a reader that goes away ends the command quietly", () => {
+test("the CLI exits silently with 0 when the reader closes the pipe", () => {
   const { code, stdout, stderr } = shell("$DAVIT stack config --json | head -1", folderWithLargeFile());
   expect({ code, stdout, stderr }).toEqual({ code: 0, stdout: "{\n", stderr: "" });
 });
 
-test("without a terminal there are no colours, no questions and nothing that hangs", () => {
+test("without a terminal the CLI prints no colours and fails instead of waiting at a prompt", () => {
   const cwd = mkdtempSync(join(tmpdir(), "davit-process-"));
   const { code, stdout, stderr } = shell("$DAVIT registry login registry.test", cwd);
   expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
@@ -46,7 +46,7 @@ test("without a terminal there are no colours, no questions and nothing that han
   expect(stderr).not.toContain("\u001b");
 });
 
-test("a coordinator's address in DAVIT_HOST that is none ends with 2, and an absent coordinator with 5", () => {
+test("the CLI exits with 2 for an invalid DAVIT_HOST, and with 5 when the coordinator is not running", () => {
   const cwd = mkdtempSync(join(tmpdir(), "davit-process-"));
   expect(shell("$DAVIT node ls", cwd, { DAVIT_HOST: "nonsense" })).toMatchObject({ code: 2 });
   const absent = shell("$DAVIT node ls", cwd);
@@ -55,7 +55,7 @@ test("a coordinator's address in DAVIT_HOST that is none ends with 2, and an abs
   expect(shell("$DAVIT node ls", cwd, { DAVIT_HOST: "http://127.0.0.1:1" }).stderr).toContain("set DAVIT_TOKEN");
 });
 
-test("`davit up` with the words of docker compose names `davit deploy`, and --check says what it found", () => {
+test("`davit up` with docker compose arguments suggests `davit deploy`, and --check reports whether the options are valid", () => {
   const cwd = folderWithLargeFile();
   for (const words of ["-d", "compose.yaml"]) {
     const { code, stderr } = shell(`$DAVIT up ${words}`, cwd);

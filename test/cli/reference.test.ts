@@ -1,4 +1,5 @@
-// docs/cli.md is made here from the commands themselves. After a change: npx bun --bun run vitest run test/cli/reference -u
+// Generates docs/cli.md from the command definitions and checks that the file is current. After a change, run: npx bun
+// --bun run vitest run test/cli/reference -u
 
 import { join } from "node:path";
 import type { Application } from "@stricli/core";
@@ -9,7 +10,7 @@ import { EXIT } from "../../src/cli/exit-codes.ts";
 import { renderHelp } from "../../src/cli/help.ts";
 import { UP_HELP } from "../../src/coordinator/options.ts";
 
-/** The meaning of each code, for docs/cli.md. */
+/** The meaning of each exit code, for docs/cli.md. */
 const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
   [EXIT.ok, "done"],
   [EXIT.failed, "failed; the reason is on standard error"],
@@ -56,7 +57,7 @@ monitor period (\`update_config.monitor\`) continues in the background, unless y
 | --- | --- |
 `;
 
-test("docs/cli.md shows every command, flag and exit code as they are", async () => {
+test("docs/cli.md matches the current commands, flags and exit codes", async () => {
   const codes = EXIT_MEANINGS.map(([code, meaning]) => `| ${code} | ${meaning} |`).join("\n");
   const { root } = buildCli({ withStack: false, asJson: false });
   const sections = commandsBelow(root, ["davit"]).map(([words, help]) => `### ${words}\n\n\`\`\`\n${help}\n\`\`\`\n`);
@@ -66,7 +67,7 @@ test("docs/cli.md shows every command, flag and exit code as they are", async ()
 
 type Target = Application<CliContext>["root"];
 
-/** Each command with its help, but without the flags that all commands have. `davit up` has a help text of its own. */
+/** Returns each command with its help text, without the global flags. `davit up` has a separate help text. */
 function commandsBelow(target: Target, words: readonly string[]): readonly (readonly [words: string, help: string])[] {
   if ("getAllEntries" in target)
     return target

@@ -1,4 +1,4 @@
-// Tables, times, errors and progress as text.
+// Tests how the CLI renders tables, times, errors and progress as text.
 
 import { describe, expect, test } from "vitest";
 import { renderNodes } from "../../src/cli/node/verbs.ts";
@@ -15,7 +15,7 @@ import { shownBy } from "./harness.ts";
 import { nodeView, NOW_MS, progressView, taskView } from "./views.ts";
 
 describe("tables", () => {
-  test("columns are as wide as their widest cell, whatever the characters and colours", () => {
+  test("a table column is as wide as its widest cell, also with wide characters and colours", () => {
     const red = paintFor(true)("bad", "failed");
     expect(
       Bun.stripANSI(
@@ -30,7 +30,7 @@ describe("tables", () => {
     ).toBe(["NAME  STATE   X", "安宁  failed  1", "b     ok      22"].join("\n"));
   });
 
-  test("tasks show state, health, attempts, ports and why they do not run", () => {
+  test("the task table shows state, health, attempts, ports and the reason why a task is not running", () => {
     const tasks = [
       taskView("shop_web.1", { hostPorts: [{ published: 8080, target: 80, protocol: "tcp" }] }),
       taskView("shop_web.2", { state: "failed", attempt: 3, healthy: false, reason: "exit code 1" }),
@@ -53,7 +53,7 @@ describe("tables", () => {
     );
   });
 
-  test("nodes show presence, load and labels", () => {
+  test("the node table shows state, load and labels", () => {
     const nodes = [
       nodeView("n1", {
         labels: { disk: "ssd" },
@@ -70,7 +70,7 @@ describe("tables", () => {
     );
   });
 
-  test("nodes with another version than the coordinator say so in their message, and the columns stay", () => {
+  test("the node table reports a version mismatch with the coordinator in the message column", () => {
     const nodes = [nodeView("n1", {}), nodeView("n2", { protocol: 2 }), nodeView("n3", { message: "network: no nft" })];
     const messages = (coordinator: { version: string; protocol: number }): readonly string[] =>
       renderNodes(nodes, coordinator, NOW_MS)
@@ -87,7 +87,7 @@ describe("tables", () => {
     expect(messages({ version: "0.2.0", protocol: 2 })).toEqual(["its agent is too old"]);
   });
 
-  test("amounts and times read as people say them", () => {
+  test("durations and byte counts are formatted in human-readable units", () => {
     expect([0, 999, 1_500, 119_000, 120_000, 7_200_000, 200_000_000].map(duration)).toEqual([
       "0 ms",
       "999 ms",
@@ -108,12 +108,12 @@ describe("tables", () => {
   });
 });
 
-describe("texts of containers and hosts", () => {
-  test("no escape sequence and no control character reaches the terminal", () => {
+describe("text from containers and hosts", () => {
+  test("escape sequences and control characters are stripped from text, except newlines and tabs", () => {
     expect(clean("a\u001b[31mred\u001b[0m\u0007\r\nb\tc\u009b2J")).toBe("ared\nb\tc");
   });
 
-  test("a line is cut at the width that it takes, with its line breaks as spaces", () => {
+  test("a line is truncated by display width, and its line breaks become spaces", () => {
     expect(cut("one\n  two", 20)).toBe("one two");
     expect(cut("abcdefgh", 5)).toBe("abcd…");
     expect(Bun.stringWidth(cut("安安安安", 5))).toBeLessThanOrEqual(5);
@@ -122,7 +122,7 @@ describe("texts of containers and hosts", () => {
 });
 
 describe("progress", () => {
-  test("every task has a line while there is room", () => {
+  test("the progress display has a line for every task when there is enough room", () => {
     expect(progressLines([progressView("shop_web")], 23, plain)).toEqual([
       "shop_web: converging, 1 of 2 healthy: 1 of 2 tasks are healthy",
       "  shop_web.1                n1            v1  running (healthy)",
@@ -130,7 +130,7 @@ describe("progress", () => {
     ]);
   });
 
-  test("without room for all, tasks that are well are left out first, then all tasks", () => {
+  test("a progress display that does not fit omits healthy tasks first, then all tasks", () => {
     const services = ["a", "b", "c"].map((name) => progressView(name));
     expect(progressLines(services, 6, plain).filter((line) => line.startsWith("  "))).toEqual([
       "  a.2                       n1            v1  starting",
@@ -140,12 +140,12 @@ describe("progress", () => {
     expect(progressLines(services, 5, plain)).toHaveLength(3);
   });
 
-  test("a removal counts nobody as healthy", () => {
+  test("the progress line of a removed service has no count of healthy tasks", () => {
     const view = progressView("web", { state: "removed", done: true, message: "removed", tasks: [] });
     expect(progressLines([view], 20, plain)).toEqual(["web: removed"]);
   });
 
-  test("live lines are redrawn in place, below what is printed meanwhile, and never taller than the terminal", () => {
+  test("live lines are redrawn in place below permanent output, and never exceed the terminal's height", () => {
     let writes = "";
     const live = new LiveLines({ write: (text) => (writes += text), size: () => ({ columns: 20, rows: 4 }) });
     live.show(["one: starting", "two: starting"]);
@@ -165,7 +165,7 @@ describe("errors", () => {
     wayOut: "give it a node",
   });
 
-  test("the first line says what failed and why, the last one what to do", () => {
+  test("an error shows the failure and its cause on the first line, and the hint on the last", () => {
     expect(renderError(error, false)).toBe(
       ["davit: web: no node takes it", "  - web.1: last output:", "      boom; mend it", "  hint: give it a node"].join(
         "\n",
@@ -173,14 +173,14 @@ describe("errors", () => {
     );
   });
 
-  test("a fault of davit's own shows no stack unless it is asked for", () => {
+  test("an internal error shows a stack trace only on request", () => {
     expect(renderError(new Error("oops"), false)).toBe(
       "davit: oops\n  hint: this is a bug in davit; set DAVIT_DEBUG=1 to see where it happened",
     );
     expect(renderError(new Error("oops"), true)).toMatch(/render\.test\.ts/);
   });
 
-  test("as JSON it has a code, a message, a hint, also under its older name, and the details", () => {
+  test("a JSON error has a code, a message, details and a hint, which is repeated under its old name wayOut", () => {
     expect(JSON.parse(renderErrorAsJson(error))).toEqual({
       error: {
         code: "unplaceable",
@@ -194,21 +194,21 @@ describe("errors", () => {
   });
 });
 
-describe("escape sequences of others", () => {
-  test("are taken out, and davit's own colours stay where they are shown", () => {
+describe("untrusted escape sequences", () => {
+  test("untrusted escape sequences are removed, and davit's own colours are kept when colour is enabled", () => {
     const red = paintFor(true)("bad", "failed");
     const hostile = "web\u001b[2J\u001b]0;title\u0007:v1\u009b31m";
     expect(cleanBut(`${red} ${hostile}`, true)).toBe(`${red} web:v1`);
     expect(cleanBut(`${red} ${hostile}`, false)).toBe("failed web:v1");
   });
 
-  test("stay readable in JSON, which a terminal shows as it is", () => {
+  test("JSON output escapes control characters so that a terminal does not interpret them", () => {
     const value = { image: "a\u001b[2J\u009b2J" };
     expect(jsonText(value)).toBe('{"image":"a\\u001b[2J\\u009b2J"}');
     expect(JSON.parse(jsonText(value))).toEqual(value);
   });
 
-  test("cannot make a second row of a table", () => {
+  test("a newline in a table cell does not create a second row", () => {
     expect(renderTable(["NAME"], [["a\nb"]])).toBe("NAME\na b");
   });
 });

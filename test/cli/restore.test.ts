@@ -1,4 +1,4 @@
-// davit restore: what it asks and says. The files and the database are real; there are no nodes.
+// Tests the prompts and output of davit restore, with real files and a real database but no nodes.
 
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -51,7 +51,7 @@ beforeAll(async () => {
   backup = (await packBackup(about, { "davit.db": bytes, "secret.key": new Uint8Array(32) })).bytes;
 });
 
-/** In a folder with the backup, for a data directory that is not there yet. */
+/** Creates a folder that contains the backup, and returns a data directory that does not exist yet. */
 function prepared(options: HarnessOptions = {}): { harness: Harness; dataDir: string; cwd: string } {
   const cwd = folder();
   writeFileSync(join(cwd, "b.tar.gz"), backup);
@@ -59,7 +59,7 @@ function prepared(options: HarnessOptions = {}): { harness: Harness; dataDir: st
 }
 
 describe("davit restore", () => {
-  test("shows the state, asks once, and says how to start the coordinator with its old options", async () => {
+  test("davit restore describes the backup, asks once for confirmation, and prints the command that starts the coordinator with its old options", async () => {
     const { harness, dataDir } = prepared({ answers: ["y"] });
     expect(await harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(0);
     expect(harness.asked).toHaveLength(1);
@@ -70,7 +70,7 @@ describe("davit restore", () => {
     expect(existsSync(join(dataDir, "davit.db"))).toBe(true);
   });
 
-  test("changes nothing without a yes, and where it cannot ask", async () => {
+  test("davit restore changes nothing when the user declines or when it cannot prompt", async () => {
     const refused = prepared({ answers: ["n"] });
     expect(await refused.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(0);
     expect(refused.harness.stderr).toContain("nothing was changed");
@@ -80,7 +80,7 @@ describe("davit restore", () => {
     for (const { dataDir } of [refused, alone]) expect(existsSync(join(dataDir, "davit.db"))).toBe(false);
   });
 
-  test("says what is wrong with a file that is missing, cut off, or something else", async () => {
+  test("davit restore reports a file that is missing, truncated or not a backup", async () => {
     const { harness, cwd } = prepared();
     writeFileSync(join(cwd, "cut"), backup.slice(0, -20));
     writeFileSync(join(cwd, "text"), "hello");
@@ -95,7 +95,7 @@ describe("davit restore", () => {
     expect(existsSync(join(cwd, "data"))).toBe(false);
   });
 
-  test("reads a copy of a node only with the key of its cluster", () => {
+  test("a state backup from a node can be decrypted only with its cluster's recovery key", () => {
     const key = newRecoveryKey(createSystemRandom());
     const header = { format: 1, clusterId: "c", createdAt: "", davitVersion: "1", epoch: 1, revision: 1 } as const;
     const copy = sealCopy(key, header, backup);
@@ -104,7 +104,7 @@ describe("davit restore", () => {
   });
 });
 
-test("davit recovery-key prints the key alone to standard output, and only admins get it", async () => {
+test("davit recovery-key prints only the key on standard output, and requires the admin role", async () => {
   const { client, clientOf, backend } = await serve();
   const harness = new Harness({ client });
   expect(await harness.run("recovery-key")).toBe(0);

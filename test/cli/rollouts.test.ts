@@ -1,4 +1,4 @@
-// davit rollout: what it prints, what it waits for, how it ends.
+// Tests the davit rollout commands: their output, how long they wait, and their exit codes.
 
 import { describe, expect, test } from "vitest";
 import type { UpdateStrategy } from "../../src/core/model/update-policy.ts";
@@ -19,8 +19,8 @@ async function web(strategy: UpdateStrategy): Promise<Serving & { readonly cli: 
   return { ...serving, cli: new Harness({ client: serving.client, nowMs: model.nowMs }) };
 }
 
-describe("a change that is held", () => {
-  test("ends the command that waits for it, with what to type; promoting it waits for the rest", async () => {
+describe("canary and blue-green rollouts", () => {
+  test("service update returns when a canary awaits promotion and prints the next commands, and rollout promote waits for convergence", async () => {
     const { backend, cli } = await web(CANARY);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -41,7 +41,7 @@ describe("a change that is held", () => {
     expect(cli.stderr).toContain("shop_web: converged, 2 of 2 healthy");
   });
 
-  test("says after a switch how to go back, and does so without starting anything", async () => {
+  test("after a blue-green switch the CLI explains how to roll back, and rollout abort creates no new tasks", async () => {
     const { backend, cli } = await web(GREEN);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -59,8 +59,8 @@ describe("a change that is held", () => {
   });
 });
 
-describe("a rollout that is paused", () => {
-  test("is said to be, is not promoted, and goes on when it is told to", async () => {
+describe("paused rollouts", () => {
+  test("a paused rollout cannot be promoted until it is resumed", async () => {
     const { backend, cli } = await web(CANARY);
     await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
     backend.run(5_000);
@@ -78,14 +78,14 @@ describe("a rollout that is paused", () => {
   });
 });
 
-describe("lists", () => {
-  test("say so when there is nothing in them", async () => {
+describe("rollout lists", () => {
+  test("rollout ls prints a message when there are no rollouts", async () => {
     const { cli } = await web(CANARY);
     expect(await cli.run("rollout", "ls")).toBe(0);
     expect(cli.stdout).toBe("there are no rollouts: no service has changed since it was first deployed\n");
   });
 
-  test("the history shows versions with who made them, what differs and what became of them; JSON has it all", async () => {
+  test("rollout history shows each version with its author, changes and outcome, as a table or as JSON", async () => {
     const { backend, cli } = await web(CANARY);
     await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
     backend.run(5_000);

@@ -1,4 +1,4 @@
-// What the command line says about where tasks go, and what it does to move them.
+// Tests the CLI commands that explain task placement or move tasks.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -11,7 +11,7 @@ const SHOP = stackOf("shop", [
   serviceOf("shop", "store", { replicas: 1, volume: "shop_data" }),
 ]);
 
-/** A shop that runs on n1. */
+/** Starts a cluster in which the stack "shop" runs on n1. */
 async function shop(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {
   const serving = await serve();
   serving.backend.model.node("n1");
@@ -20,7 +20,7 @@ async function shop(options: HarnessOptions = {}): Promise<Serving & { readonly 
   return { ...serving, cli: new Harness({ client: serving.client, nowMs: serving.backend.nowMs(), ...options }) };
 }
 
-/** Deploys ml_train, three tasks of which each wants a gpu, and gives them as they are a moment later. */
+/** Deploys ml_train with three tasks that each reserve one GPU. Returns the tasks as they are three seconds later. */
 async function trainOnGpus({ backend, client }: Pick<Serving, "backend" | "client">) {
   const reservations = { cpus: 0, memoryBytes: 0, generic: { gpu: 1 } };
   const limits = { cpus: 0, memoryBytes: 0, pids: 0 };
@@ -31,7 +31,7 @@ async function trainOnGpus({ backend, client }: Pick<Serving, "backend" | "clien
 }
 
 describe("scheduling", () => {
-  test("explain says where one more task would go, and for one that waits what each node lacks", async () => {
+  test("service explain shows where the next task would run, and why each node rejects a waiting task", async () => {
     const { cli, backend, client } = await shop();
     backend.model.node("n2", { disk: "ssd" });
     expect(await cli.run("service", "explain", "shop_web")).toBe(0);
@@ -49,7 +49,7 @@ describe("scheduling", () => {
     expect(cli.stdout).toMatch(/^n2 +0 +is down$/m);
   });
 
-  test("a restart makes new tasks of the same version, one after the other", async () => {
+  test("service restart replaces the tasks one at a time and keeps the version", async () => {
     const { cli, backend, client } = await shop();
     const before = (await client("GET /v1/services/{ref}/tasks", { ref: "shop_web" })).map(({ id }) => id);
     expect(await cli.run("service", "restart", "shop_web", "--detach")).toBe(0);
@@ -65,7 +65,7 @@ describe("scheduling", () => {
     expect(backend.history.some(({ type }) => type === "service.restarted")).toBe(true);
   });
 
-  test("a drain with a deadline says so, and names what fits nowhere else", async () => {
+  test("node drain --deadline names tasks that fit on no other node and keeps them running until the deadline", async () => {
     const { backend, client, cli } = await shop({ passes: () => false });
     const done = cli.run("node", "drain", "n1", "--deadline", "30s");
     await until(() => cli.stderr.includes("3 tasks left"));
@@ -89,7 +89,7 @@ describe("scheduling", () => {
     ).rejects.toMatchObject({ code: "invalid_input" });
   });
 
-  test("a drain names the services whose data stays there, and asks where somebody can answer", async () => {
+  test("node drain warns about services whose data is on the node, and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", "y"] });
     backend.model.node("n2");
     const warning =
@@ -111,7 +111,7 @@ describe("scheduling", () => {
     expect(cli.asked).toHaveLength(2);
   });
 
-  test("removing a node asks on a terminal, and says what becomes of its data", async () => {
+  test("node rm explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", undefined] });
     const question = "Remove n1 (10.0.0.11) from the cluster? [y/N] ";
     const advice = "  to move the data first: davit node drain n1 --move-volumes\nnothing was changed\n";
@@ -130,13 +130,13 @@ describe("scheduling", () => {
     expect(backend.model.state.node.size).toBe(0);
   });
 
-  test("a scale warns of tasks that write to one volume", async () => {
+  test("service scale warns when several tasks would share one volume", async () => {
     const { cli } = await shop();
     expect(await cli.run("service", "scale", "shop_web=3", "shop_store=3", "--detach")).toBe(0);
     expect(cli.stderr).toMatch(/^warning: shop_store: 3 tasks share volume shop_data, .*\n$/);
   });
 
-  test("named resources of a node are set, shown, counted, told to the container and taken away", async () => {
+  test("a node's generic resources can be set and removed, and limit how many tasks reserve them", async () => {
     const { backend, client, cli } = await shop();
     expect(await cli.run("node", "update", "n1", "--generic", "gpu=2")).toBe(0);
     expect(cli.stdout).toContain("n1 is at 10.0.0.11 and has gpu=2\n");
@@ -152,7 +152,7 @@ describe("scheduling", () => {
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).resources.generic).toEqual({});
   });
 
-  test("named resources with ids are given to tasks one by one, and shown", async () => {
+  test("generic resources with IDs are shown on the node, and each ID is assigned to one task", async () => {
     const { backend, client, cli } = await shop();
     expect(await cli.run("node", "update", "n1", "--generic", "gpu=GPU-a,GPU-b")).toBe(0);
     expect(cli.stdout).toContain("n1 is at 10.0.0.11 and has gpu=GPU-a,GPU-b\n");
@@ -176,7 +176,7 @@ describe("scheduling", () => {
     );
   });
 
-  test("a rebalance shows its plan, asks, and moves what was agreed to", async () => {
+  test("davit rebalance shows its plan and moves tasks only after confirmation", async () => {
     const { backend, cli, client } = await shop({ answers: ["no", "y"] });
     backend.model.node("n2");
     expect(await cli.run("rebalance", "--dry-run")).toBe(0);

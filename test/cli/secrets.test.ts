@@ -1,4 +1,4 @@
-// davit secret, and where the values of a Compose file's secrets come from when it is deployed.
+// Tests davit secret, and the sources from which davit deploy reads the secrets of a Compose file.
 
 import { chmodSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,9 +29,9 @@ describe("davit deploy", () => {
     ["a program's output, without its last line break", "{x-davit: {command: [cat, db.txt]}}", PLANTED],
     ["a file that age encrypted", "{file: db.age}", `age ${PLANTED}`],
     ["a file that SOPS encrypted", "{file: db.sops}", `sops ${PLANTED}`],
-  ])("takes a secret from %s", async (_, secret, value) => {
+  ])("deploy reads a secret from %s", async (_, secret, value) => {
     const { client, backend } = await serve();
-    // the service has no node, so nothing is waited for
+    // There is no node for the service, so the deployment does not wait for it.
     const seen: string[] = [];
     const sealSecret = backend.sealSecret.bind(backend);
     backend.sealSecret = (name, bytes) => {
@@ -43,7 +43,7 @@ describe("davit deploy", () => {
       "db.txt": `${PLANTED}\n`,
       "db.age": "age-encryption.org/v1\n-> X25519\n",
       "db.sops": "db: ENC[AES256_GCM,data:x]\nsops:\n  mac: x\n",
-      // what stands for the real programs says how it was called
+      // Fake age and sops programs that print a value only when they are called with --decrypt.
       age: `#!/bin/sh\n[ "$1" = --decrypt ] && head -c3 "$2" && printf ' ${PLANTED}'\n`,
       sops: `#!/bin/sh\n[ "$1" = --decrypt ] && printf 'sops ${PLANTED}'\n`,
     });
@@ -59,7 +59,7 @@ describe("davit deploy", () => {
     ["[no-such-program]", "there is no program 'no-such-program' here"],
     ["[sh, -c, exit 3]", "sh ended with code 3"],
     ["[printf, '']", "its value is empty"],
-  ])("takes no secret from a program that gives none: %s", async (command, message) => {
+  ])("deploy fails when a secret's command produces no value: %s", async (command, message) => {
     const { client, backend } = await serve();
     const cwd = folderWith({ "compose.yaml": composeWith(`{x-davit: {command: ${command}}}`) });
     const cli = new Harness({ client, cwd, env: { PATH: process.env["PATH"] ?? "" } });
@@ -69,7 +69,7 @@ describe("davit deploy", () => {
   });
 });
 
-test("stack config says where a secret comes from, and runs nothing", async () => {
+test("stack config shows a service's secret without running the secret's command", async () => {
   const cwd = folderWith({ "compose.yaml": composeWith("{x-davit: {command: [touch, ran]}}") });
   for (const flags of [[], ["--json"], ["--explain"]]) {
     const cli = new Harness({ cwd, env: { PATH: process.env["PATH"] ?? "" } });
@@ -80,7 +80,7 @@ test("stack config says where a secret comes from, and runs nothing", async () =
 });
 
 describe("davit secret", () => {
-  test("makes, lists, shows, changes and removes one, and shows no value", async () => {
+  test("davit secret creates, lists, inspects, replaces and removes a secret without printing its value", async () => {
     const { client } = await serve();
     const cwd = folderWith({ "token.txt": PLANTED });
     const cli = new Harness({ client, cwd, answers: [PLANTED], stdin: `${PLANTED} new` });
@@ -99,7 +99,7 @@ describe("davit secret", () => {
     expect(await client("GET /v1/secrets")).toEqual([]);
   });
 
-  test("refuses what is no value", async () => {
+  test("secret create rejects an empty, missing or binary value, and a directory", async () => {
     const { client } = await serve();
     const cwd = folderWith({ empty: "" });
     for (const [stdin, words, message] of [
@@ -116,7 +116,7 @@ describe("davit secret", () => {
   });
 });
 
-test("the id of a value is the same for the same name and value, and says nothing without the cluster's key", () => {
+test("a secret's ID is deterministic and depends on its name, its value and the cluster's key", () => {
   const [one, other] = [1, 2].map((byte) => secretSealer(new Uint8Array(32).fill(byte)));
   const idOf = (seal = one, name = "db", value = PLANTED): string | undefined => seal?.(name, Buffer.from(value)).id;
   expect(idOf()).toBe(idOf());

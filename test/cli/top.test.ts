@@ -1,4 +1,4 @@
-// Usage as people and Prometheus read it: davit top with and without a terminal, and the metrics.
+// Tests how resource usage is reported: by davit top, with and without a terminal, and in the Prometheus metrics.
 
 import { expect, test } from "vitest";
 import { EXIT } from "../../src/cli/exit-codes.ts";
@@ -24,7 +24,7 @@ async function printed({ client }: Serving, ...argv: string[]): Promise<Harness>
   return cli;
 }
 
-test("without a terminal, top prints once, the busiest service first, and warns of missing nodes", async () => {
+test("without a terminal, davit top prints once, lists the busiest service first, and warns about missing nodes", async () => {
   const serving = await shop();
   const { stdout, stderr } = await printed(serving);
   expect(stdout).toMatchInlineSnapshot(`
@@ -40,7 +40,7 @@ test("without a terminal, top prints once, the busiest service first, and warns 
   expect((await printed(serving, "--sort", "name", "--tasks")).stdout).toMatch(/shop_db .*shop_web .*shop_db\.1 /s);
 });
 
-test("top of one service shows its tasks and no others, also as JSON", async () => {
+test("davit top for one service shows only that service's tasks, as a table or as JSON", async () => {
   const serving = await shop();
   expect((await printed(serving, "shop_web")).stdout.match(/^shop\S+/gm)).toEqual([
     "shop_web",
@@ -54,7 +54,7 @@ test("top of one service shows its tasks and no others, also as JSON", async () 
   expect(await new Harness({ client: serving.client }).run("top", "nobody")).toBe(EXIT.notFound);
 });
 
-test("on a terminal, top redraws its tables in place until Ctrl-C", async () => {
+test("on a terminal, davit top redraws its tables in place until Ctrl-C", async () => {
   const { client, backend } = await shop();
   const cli = new Harness({ client, isTerminal: true });
   const ended = cli.run("top");
@@ -68,11 +68,11 @@ test("on a terminal, top redraws its tables in place until Ctrl-C", async () => 
   expect(shownBy(cli.screen).match(/^shop\S+ +\S+/gm)).toEqual(["shop_db   0.15", "shop_web  0.10"]);
 });
 
-test("top in a cluster without nodes says how to add one", async () => {
+test("davit top in a cluster without nodes explains how to add one", async () => {
   expect((await printed(await serve())).stdout).toContain("davit node add");
 });
 
-test("the metrics have counters of nodes and tasks, and mark the nodes that are missing", async () => {
+test("the metrics contain the resource usage of nodes and tasks, and mark nodes that could not be scraped", async () => {
   const { socketPath } = await shop();
   const text = await (await fetch("http://davit/v1/metrics", { unix: socketPath })).text();
   expect(text).toContain('davit_usage_scraped{node="n1"} 1\ndavit_usage_scraped{node="n2"} 0\n');

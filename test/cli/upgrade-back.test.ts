@@ -1,5 +1,5 @@
-// The way back to the coordinator's version of before, with the real script: killed anywhere, it leaves a coordinator that starts, and the next try
-// finishes.
+// Tests the real script that rolls the coordinator back to its previous version. Wherever the script is killed, the
+// coordinator can still start and the next attempt finishes the rollback.
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,13 +7,13 @@ import { expect, test } from "vitest";
 import { type CoordinatorFacts, takeCoordinatorBack } from "../../src/cli/upgrade/coordinator-host.ts";
 import { KilledHost } from "../fakes/killed-host.ts";
 
-/** A davit that notes to which schema it brings the data, and refuses with `full`. */
+/** A fake davit that records the schema that it is asked to migrate to. It fails if the file `full` exists. */
 const NEW = `#!/bin/sh
 [ ! -e "$FOLDER/full" ] || { echo "the disk is full" >&2; exit 1; }
 echo "$*" > "$FOLDER/data/schema"
 `;
 const OLD = "#!/bin/sh\n# old\n";
-/** systemd, as far as a unit that starts what lies in the coordinator's place. */
+/** A fake systemctl whose only unit runs the installed binary. */
 const SYSTEMCTL = `#!/bin/sh
 case $1 in
   stop) rm -f "$FOLDER/running" ;;
@@ -33,7 +33,7 @@ function upgradedHost() {
   return { host, read, place, back: () => takeCoordinatorBack(host.shell, facts, 7) };
 }
 
-test("a way back that is killed before any of its programs leaves a whole davit in place, and the next one finishes", async () => {
+test("a coordinator rollback that is killed before any of its steps leaves an intact binary, and the next attempt finishes", async () => {
   const whole = upgradedHost();
   await whole.back();
   expect(whole.read("data/schema")).toContain("--to-schema 7");
@@ -45,14 +45,14 @@ test("a way back that is killed before any of its programs leaves a whole davit 
     await expect(back(), `killed at ${at}`).rejects.toMatchObject({ code: "internal" });
     expect([OLD, NEW]).toContain(read("davit"));
     host.killAt = Infinity;
-    // as davit upgrade does: what was left stopped is started first, and without a version of before there is nothing left to do
+    // Like davit upgrade, first start a stopped coordinator. Without a previous binary, nothing is left to do.
     if (read("running") === undefined) await host.shell.exec(["systemctl", "start", "davit.service"]);
     if (read("davit.previous") !== undefined) await back();
     expect([read("davit"), read("running"), read("davit.previous")]).toEqual([OLD, OLD, undefined]);
   }
 });
 
-test("data that cannot be taken back leave the present version running", async () => {
+test("a coordinator rollback leaves the current version running when the data cannot be migrated back", async () => {
   const { place, read, back } = upgradedHost();
   writeFileSync(place("full"), "");
   await expect(back()).rejects.toThrow("the disk is full");

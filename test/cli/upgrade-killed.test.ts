@@ -1,4 +1,5 @@
-// davit upgrade and the way back with something killed before and after each of their acts: run again, they finish, whatever it was.
+// Kills the command, the coordinator or an agent before and after each step of davit upgrade and upgrade --back. A
+// second run must finish the job in every case.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,22 +18,25 @@ const NEW_FILE = join(folder, "davit");
 writeFileSync(NEW_FILE, NEW);
 
 const NODES = ["n1", "n2"];
-/** How long systemd and the nodes need after a kill. */
+/** How long systemd and the nodes take to recover after a kill. */
 const DOWN_MS = 1_500;
 const SILENT_MS = 4_000;
 
 type Victim = "the command" | "the coordinator" | "an agent";
 
-/** A cluster, and a command that is driven through one kill. Versions are protocols: 1 before the upgrade, 2 after it. */
+/**
+ * A fake cluster that runs the upgrade command and injects one kill. Protocol numbers serve as versions: 1 before the
+ * upgrade, 2 after it.
+ */
 class Cluster {
   readonly machine = new CoordinatorMachine();
   readonly agents = new Map(NODES.map((name) => [name, 1]));
-  /** Acts of the present run, with the moments before and after each. */
+  /** The number of kill points passed in the current run. There is one before and one after each step. */
   moments = 0;
   killAt = Infinity;
   readonly #victim: Victim;
   readonly #serving: Serving;
-  /** The world before this test took a hand in it. */
+  /** Returns the backend's world without this test's overrides. */
   readonly #worldOf: () => World;
   #isCommandDead = false;
   #nowMs: number;
@@ -43,11 +47,11 @@ class Cluster {
     this.#worldOf = worldOf;
     this.#victim = victim;
     this.#serving = serving;
-    // later than any answer about another cluster that is kept
+    // Starts later than any cached response about an earlier cluster.
     this.#nowMs = serving.backend.nowMs() + 1_000;
   }
 
-  /** One run of the command; its exit code, and what it said. */
+  /** Runs the command once and returns its exit code and standard error. */
   async run(...words: string[]): Promise<{ readonly exitCode: number; readonly said: string }> {
     const { backend, client } = this.#serving;
     const { exec } = this.machine.host.shell;
@@ -91,7 +95,7 @@ class Cluster {
     return result;
   }
 
-  /** A moment at which something may be killed. Who needs it fails then. */
+  /** Passes a kill point. If the kill happens here, a step that depends on the killed process fails. */
   #pass(isOfAgent: boolean): void {
     this.moments += 1;
     if (this.moments === this.killAt) {
@@ -115,7 +119,7 @@ const WAYS = [
 ] as const;
 
 test.each(["the command", "the coordinator", "an agent"] as const)(
-  "with %s killed at any moment, the second run of an upgrade finishes it, and so does that of the way back",
+  "an upgrade or its rollback finishes on the second run when %s is killed at any point",
   async (victim) => {
     const serving = await serve();
     for (const name of NODES) serving.backend.model.node(name);

@@ -1,4 +1,5 @@
-// davit upgrade against a coordinator's machine in memory: what it does in which order, what it refuses, and how it continues.
+// Tests davit upgrade against an in-memory coordinator machine: the order of its steps, its preflight checks, and how
+// it resumes.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -46,7 +47,7 @@ async function upgrading(
 }
 
 describe("davit upgrade", () => {
-  test("replaces and restarts the coordinator, then the agents one by one: old ones with the user's login", async () => {
+  test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
     const machine = new CoordinatorMachine();
     const { run, knows, upgraded, backend, cli } = await upgrading(machine, ["y"]);
     knows("n2", 2);
@@ -59,7 +60,7 @@ describe("davit upgrade", () => {
     expect(cli.stdout).toContain("the coordinator and all nodes run this version");
   });
 
-  test("continues where it was killed, and does nothing that is done", async () => {
+  test("davit upgrade resumes after it was killed and skips finished steps", async () => {
     const machine = new CoordinatorMachine();
     machine.installed = hash(NEW);
     machine.previous = hash("old");
@@ -72,7 +73,7 @@ describe("davit upgrade", () => {
     expect(machine.done).toEqual(["restart"]);
   });
 
-  test("starts a coordinator that a killed upgrade left stopped", async () => {
+  test("davit upgrade starts a coordinator that a killed upgrade left stopped", async () => {
     const machine = new CoordinatorMachine();
     machine.running = "";
     const { run } = await upgrading(machine);
@@ -80,7 +81,7 @@ describe("davit upgrade", () => {
     expect(machine.done).toEqual(["start", "upload", "restart"]);
   });
 
-  test("stops at the first node that fails, and says how to go on", async () => {
+  test("davit upgrade stops at the first node that fails and explains how to continue", async () => {
     const { run, backend, upgraded, cli } = await upgrading(new CoordinatorMachine());
     backend.joinFails = new DavitError("timeout", "upgrade n1: not ready after 60 s", { wayOut: "see its log" });
     expect(await run("--yes")).toBe(5);
@@ -88,7 +89,7 @@ describe("davit upgrade", () => {
     expect(cli.stderr).toMatch(/not ready after 60 s[^]*see its log; then run the same command again to continue/);
   });
 
-  test("leaves nodes alone that are away, and names them", async () => {
+  test("davit upgrade skips lost nodes and names them", async () => {
     const { run, backend, upgraded, cli, ids } = await upgrading(new CoordinatorMachine());
     const [away] = ids;
     if (away !== undefined) backend.model.lose(away);
@@ -102,7 +103,7 @@ describe("davit upgrade", () => {
     ["a binary of a Debian package", (machine) => (machine.package = "davit"), "belongs to the Debian package davit"],
     ["a full disk", (machine) => (machine.freeKib = 1_000), "1 MiB free"],
   ];
-  test.each(obstacles)("%s is found before anything is changed", async (_, prepare, words) => {
+  test.each(obstacles)("davit upgrade detects %s before it changes anything", async (_, prepare, words) => {
     const machine = new CoordinatorMachine();
     prepare(machine);
     const { run, upgraded, cli } = await upgrading(machine);
@@ -111,7 +112,7 @@ describe("davit upgrade", () => {
     expect([...machine.done, ...upgraded()]).toEqual([]);
   });
 
-  test("a login without any key is found before anything is changed, where an agent needs one", async () => {
+  test("davit upgrade fails before it changes anything when an agent must be upgraded over SSH and there is no key", async () => {
     const machine = new CoordinatorMachine();
     const { run, knows, cli } = await upgrading(machine, undefined, { SSH_AUTH_SOCK: "" });
     knows("n2", 2);
@@ -121,7 +122,7 @@ describe("davit upgrade", () => {
     expect(machine.done).toEqual([]);
   });
 
-  test("asks first, and changes nothing without an answer or with --dry-run", async () => {
+  test("davit upgrade changes nothing without confirmation or with --dry-run", async () => {
     const machine = new CoordinatorMachine();
     expect(await (await upgrading(machine)).run()).toBe(2);
     expect(await (await upgrading(machine, ["n"])).run()).toBe(0);
@@ -130,7 +131,7 @@ describe("davit upgrade", () => {
   });
 });
 
-test("without anything to do, no question is asked", async () => {
+test("davit upgrade does not prompt when everything is up to date", async () => {
   const machine = new CoordinatorMachine();
   machine.installed = hash(NEW);
   machine.running = hash(NEW);
@@ -145,7 +146,7 @@ test("without anything to do, no question is asked", async () => {
   expect(await run(), "there is nobody to ask").toBe(2);
 });
 
-test("a davit that knows less than the one that is there does not take its place", async () => {
+test("a binary with an older schema or protocol does not replace the installed coordinator", async () => {
   const machine = new CoordinatorMachine();
   machine.formats = "schema=9 protocol=2";
   const facts = await lookAtCoordinator(machine.host);
@@ -158,7 +159,7 @@ test("a davit that knows less than the one that is there does not take its place
     });
 });
 
-test("a node whose agent does not work with the coordinator is upgraded over SSH, one that is away is left out", () => {
+test("an upgrade uses SSH for a node with an incompatible agent, and skips other lost nodes", () => {
   const nodes = [
     nodeView("n1", { presence: "lost" }),
     nodeView("n2", { presence: "lost", needsUpgrade: true }),
@@ -172,7 +173,7 @@ test("a node whose agent does not work with the coordinator is upgraded over SSH
 });
 
 describe("davit upgrade --back", () => {
-  test("takes the agents back first and the coordinator last, with its data in the older schema", async () => {
+  test("upgrade --back rolls back the agents first, then the coordinator, and migrates the data to the older schema", async () => {
     const machine = new CoordinatorMachine();
     machine.previous = hash("old");
     machine.installed = hash(NEW);
@@ -187,7 +188,7 @@ describe("davit upgrade --back", () => {
     expect(machine.running).toBe(hash("old"));
   });
 
-  test("is refused where there is no version of before, and has nothing to do where this version is not", async () => {
+  test("upgrade --back fails without a previous version, and does nothing if this version is not installed", async () => {
     const machine = new CoordinatorMachine();
     const other = await upgrading(machine);
     expect(await other.run("--back", "--yes")).toBe(0);

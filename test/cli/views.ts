@@ -1,11 +1,11 @@
-// Views for tests of rendering: plain ones, and what differs.
+// Builds API views for rendering tests, with default values that a test can override.
 
 import type { NodeView } from "../../src/contract/nodes.ts";
 import type { ProgressView } from "../../src/contract/system.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
 import { asId } from "../../src/core/model/ids.ts";
 
-/** 2026-01-01T00:01:00Z: a minute after everything in these views. */
+/** One minute after all timestamps in these views. */
 export const NOW_MS = Date.parse("2026-01-01T00:01:00Z");
 const THEN = "2026-01-01T00:00:00.000Z";
 

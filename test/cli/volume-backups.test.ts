@@ -1,4 +1,4 @@
-// Commands for the backups of volumes.
+// Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
 import { backupMade, runFailed } from "../../src/core/commands/volume-backups.ts";
@@ -19,7 +19,7 @@ async function shop(): Promise<Serving> {
   return serving;
 }
 
-/** What the coordinator is at, once it has something to do. */
+/** Waits until a backup run is pending, and returns the fields that identify it. */
 async function ending({ backend }: Serving): Promise<Parameters<typeof runFailed>[0]> {
   return await vi.waitFor(() => {
     const [record] = backend.model.state.volumeBackup.values();
@@ -28,7 +28,7 @@ async function ending({ backend }: Serving): Promise<Parameters<typeof runFailed
   });
 }
 
-test("a backup is waited for, and shows in the list of volumes and in metrics; one that fails ends with the reason", async () => {
+test("volume backup waits for the result, and a failure is reported by the command, in volume ls and in the metrics", async () => {
   const serving = await shop();
   const { backend, client } = serving;
   const nowhere = new Harness({ client });
@@ -55,7 +55,7 @@ test("a backup is waited for, and shows in the list of volumes and in metrics; o
   expect(metrics).toContain('davit_volume_backup_failed{volume="shop_data"} 1\n');
 });
 
-test("backups are listed, and a restore asks before it replaces data", async () => {
+test("volume snapshots lists backups, and volume restore asks for confirmation before it replaces data", async () => {
   const { backend, client } = await shop();
   const [volume] = backend.model.state.volume.values();
   const id = volume?.id ?? asId<"volume">("");

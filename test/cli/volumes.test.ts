@@ -1,4 +1,4 @@
-// Commands on volumes.
+// Tests the davit volume commands.
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
@@ -11,7 +11,7 @@ import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { tarOf } from "../tar-archive.ts";
 import { Harness } from "./harness.ts";
 
-/** A node whose agent can delete data. */
+/** Adds a node whose agent is new enough to delete data. */
 function join({ model }: Serving["backend"], name: string): NodeId {
   const id = model.node(name);
   const status = model.state.nodeStatus.get(id);
@@ -19,7 +19,7 @@ function join({ model }: Serving["backend"], name: string): NodeId {
   return id;
 }
 
-test("a volume is shown with where its data is and who mounts it; one that does not exist is named", async () => {
+test("volume inspect shows a volume's nodes and the services that mount it, and fails for an unknown volume", async () => {
   const { backend, client } = await serve();
   backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -36,7 +36,7 @@ test("a volume is shown with where its data is and who mounts it; one that does 
   expect(cli.stderr).toContain("shop_date");
 });
 
-test("volumes are listed with the size of each copy, and what nobody needs is deleted after a question", async () => {
+test("volume ls shows a volume's size on each node, and volume prune deletes stale data after confirmation", async () => {
   const { backend, client } = await serve();
   const [home, other] = [join(backend, "n1"), join(backend, "n2")];
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -62,7 +62,7 @@ test("volumes are listed with the size of each copy, and what nobody needs is de
   expect(cli.stdout).toContain("there is nothing to delete");
 });
 
-test("a volume in use is not removed; once its stack is gone it goes with its data", async () => {
+test("volume rm rejects a volume in use, and removes it with its data once its stack is gone", async () => {
   const { backend, client } = await serve();
   join(backend, "n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -80,7 +80,7 @@ test("a volume in use is not removed; once its stack is gone it goes with its da
   expect([...backend.model.state.volumeDeletion.keys()]).toEqual(["shop_data"]);
 });
 
-test("data comes in from standard input, compressed or not, goes out to standard output, and moves", async () => {
+test("volume data can be imported from plain or gzipped standard input, exported to standard output, and moved to another node", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -135,7 +135,7 @@ test.each([
     () => Buffer.from("\u00FD7zXZ\0", "latin1"),
     "the input is not a tar archive: it is compressed with xz",
   ],
-])("an import of %s is refused and changes nothing", async (_, input, why) => {
+])("volume import rejects %s and changes nothing", async (_, input, why) => {
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, stdin: input().toString("latin1") });
   expect(await cli.run("volume", "import", "shop_data", "--detach")).not.toBe(0);
@@ -147,14 +147,17 @@ test.each([
   [() => tarOf("mkdir d; touch a d/b"), [], "replacing 50 files with 2 files from the archive\n$"],
   [() => tarOf(""), ["--allow-empty"], "replacing 50 files with 0 files from the archive\n$"],
   [() => tarOf("mkdir data; touch data/a", "data"), [], "1 file .*\nwarning: all files .* in the folder data,"],
-])("an import says how many files replace how many, and warns of a leading folder: %#", async (input, flags, said) => {
-  const { client } = await serveShop();
-  const cli = new Harness({ client, stdin: input().toString("latin1") });
-  expect(await cli.run("volume", "import", "shop_data", "--detach", ...flags)).toBe(0);
-  expect(cli.stderr).toMatch(new RegExp(said));
-});
+])(
+  "volume import prints the old and new file counts, and warns when all files are in one top-level folder: %#",
+  async (input, flags, said) => {
+    const { client } = await serveShop();
+    const cli = new Harness({ client, stdin: input().toString("latin1") });
+    expect(await cli.run("volume", "import", "shop_data", "--detach", ...flags)).toBe(0);
+    expect(cli.stderr).toMatch(new RegExp(said));
+  },
+);
 
-test("an export that fails in the middle says why", async () => {
+test("a volume export that fails midway reports the reason", async () => {
   const { backend, client } = await serveShop();
   backend.archives.set("n1/shop_data", tarOf("seq 9000 > one").subarray(0, 5_000));
   backend.readFailure = new DavitError("unavailable", "tar: ./one: Read error");
@@ -163,7 +166,7 @@ test("an export that fails in the middle says why", async () => {
   expect(cli.stderr).toContain("cannot export shop_data: tar: ./one: Read error");
 });
 
-test("a move that a node refuses is not started, also with --detach", async () => {
+test("a volume move that a node rejects does not start, even with --detach", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -177,7 +180,7 @@ test("a move that a node refuses is not started, also with --detach", async () =
   expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 
-test("a drain says which services stop with their data, and moves their volumes first when it is told to", async () => {
+test("node drain names the services that stop because of their data, and with --move-volumes moves their volumes first", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -207,7 +210,7 @@ test("a drain says which services stop with their data, and moves their volumes 
   expect(back.stderr).toContain(`cannot drain ${other}: the data of shop_data did not move`);
 });
 
-test("a second copy is shown with its age, and promoted after a question once its node is lost", async () => {
+test("volume ls shows a volume replica with its age, and volume promote switches to it after confirmation once the primary node is lost", async () => {
   const { backend, client } = await serve();
   const [home, other] = [join(backend, "n1"), join(backend, "n2")];
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));

@@ -1,4 +1,4 @@
-// Commands that wait: until convergence, a deadline, Ctrl-C, a lost connection.
+// Tests commands that wait for a change, and how the wait ends: by convergence, a timeout, Ctrl-C or a lost connection.
 
 import { describe, expect, test } from "vitest";
 import { createClient, listIfKnown } from "../../src/client/client.ts";
@@ -19,7 +19,7 @@ async function web(options: HarnessOptions = {}): Promise<Serving & { readonly c
 }
 
 describe("waiting for a change", () => {
-  test("without a terminal each change is a line, and convergence ends the command and says that watching goes on", async () => {
+  test("without a terminal, service update prints one line per change, exits on convergence, and says that monitoring continues", async () => {
     const { backend, cli } = await web();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -33,7 +33,7 @@ describe("waiting for a change", () => {
     expect(lines).toEqual([...new Set(lines)]);
   });
 
-  test("--wait-monitor stays until the watching is over", async () => {
+  test("--wait-monitor waits until the monitor period is over", async () => {
     const { backend, cli } = await web();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--wait-monitor");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -45,7 +45,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).not.toContain("continues in the background");
   });
 
-  test("on a terminal the progress is redrawn in place, in colour", async () => {
+  test("on a terminal, the progress of a change is redrawn in place and in colour", async () => {
     const { backend, cli } = await web({ isTerminal: true, hasColor: true });
     const done = cli.run("service", "scale", "shop_web=3");
     await until(() => cli.stderr.includes("converging"));
@@ -65,7 +65,7 @@ describe("waiting for a change", () => {
     expect(shown).toContain("\u001b[32mconverged");
   });
 
-  test("a failed rollout ends with the task's reason, its last output and the way out", async () => {
+  test("a command that waits for a failed rollout exits with 6, the task's failure reason and a rollback hint", async () => {
     const { backend, cli } = await web();
     backend.model.broken.add("web:bad");
     const done = cli.run("service", "update", "shop_web", "--image", "web:bad");
@@ -79,7 +79,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain("davit service rollback shop_web");
   });
 
-  test("what no node can take ends with why", async () => {
+  test("a command that waits for an unschedulable task exits with 6 and the reason", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     const cli = new Harness({ client });
@@ -97,7 +97,7 @@ describe("waiting for a change", () => {
     );
   });
 
-  test("the time limit says what was waited for and that it goes on", async () => {
+  test("a command that times out names the service it waited for and says that the change continues", async () => {
     const { cli } = await web();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--timeout", "30s");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -107,7 +107,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain("the change continues in the background");
   });
 
-  test("Ctrl-C detaches, says that the change goes on and how to look, and ends with 130", async () => {
+  test("Ctrl-C stops the wait with exit code 130, and the CLI says that the change continues and how to follow it", async () => {
     const { cli, client } = await web();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -119,7 +119,7 @@ describe("waiting for a change", () => {
     expect((await client("GET /v1/services/{ref}", { ref: "shop_web" })).version).toBe(2);
   });
 
-  test("removed services and stacks are waited for until they are gone", async () => {
+  test("stack rm waits until the stack's services and tasks are gone", async () => {
     const { backend, cli } = await web();
     const done = cli.run("stack", "rm", "shop");
     await until(() => cli.stderr.includes("removing"));
@@ -130,7 +130,7 @@ describe("waiting for a change", () => {
     expect([...backend.model.state.task.values()]).toEqual([]);
   });
 
-  test("the data of a removed stack is waited for where it can be deleted, and named where it cannot", async () => {
+  test("stack rm --volumes waits for the deletion of data on connected nodes, and names the lost nodes that still have data", async () => {
     const { backend, cli, client } = await web();
     const [up, down] = [backend.model.node("up"), backend.model.node("down")];
     backend.model.lose(down);
@@ -150,7 +150,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).not.toContain("data on up");
   });
 
-  test("Ctrl-C while a removed stack's data is deleted ends the waiting, and removes no further stack", async () => {
+  test("Ctrl-C while stack rm waits for data deletion ends the command and leaves the remaining stacks in place", async () => {
     const { backend, cli, client } = await web();
     await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
     const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;
@@ -159,7 +159,7 @@ describe("waiting for a change", () => {
     const done = cli.run("stack", "rm", "shop", "blog", "--volumes");
     await until(() => cli.stderr.includes("removing"));
     backend.run(30_000);
-    // the clock of the command moves when it pauses between two polls
+    // The command's clock advances when it pauses between two polls.
     await until(() => cli.nowMs > startMs);
     cli.interrupt();
     expect(await done).toBe(130);
@@ -168,17 +168,17 @@ describe("waiting for a change", () => {
     expect((await client("GET /v1/stacks")).map(({ name }) => name)).toEqual(["blog"]);
   });
 
-  test("--detach returns at once", async () => {
+  test("service update --detach returns without waiting", async () => {
     const { cli } = await web();
     expect(await cli.run("service", "update", "shop_web", "--force", "--detach")).toBe(0);
     expect(cli.stderr).toBe("");
   });
 });
 
-describe("a coordinator that goes away meanwhile", () => {
+describe("a coordinator that becomes unreachable during a wait", () => {
   const broken = new DavitError("unavailable", "lost the connection to the coordinator: reset");
 
-  /** A client whose stream of progress breaks as often as told before it works. */
+  /** Returns a client whose progress stream breaks `failures` times before it works. */
   function flaky(client: DavitClient, failures: number): DavitClient {
     let left = failures;
     return withProgress(client, async function* progress() {
@@ -206,7 +206,7 @@ describe("a coordinator that goes away meanwhile", () => {
     return { code: await cli.run("service", "update", "shop_web", "--force"), cli };
   }
 
-  test("is looked for again, which is said once, and then the waiting goes on", async () => {
+  test("a waiting command reconnects to the coordinator, reports this once, and continues to wait", async () => {
     const { code, cli } = await updateWith(1);
     expect(code).toBe(0);
     expect(cli.stderr.match(/trying again for 60 s/g)).toHaveLength(1);
@@ -214,7 +214,7 @@ describe("a coordinator that goes away meanwhile", () => {
     expect(cli.stderr).toContain("web: converged");
   });
 
-  /** Drains an empty node, while the first requests for its tasks fail. */
+  /** Drains an empty node. The first `failures` requests for its tasks fail. */
   async function drainWith(
     failures: number,
     ...flags: string[]
@@ -231,7 +231,7 @@ describe("a coordinator that goes away meanwhile", () => {
     return { code: await cli.run("node", "drain", "empty", ...flags), cli };
   }
 
-  test("is retried by a command that polls", async () => {
+  test("a polling command retries while the coordinator is unreachable", async () => {
     const { code, cli } = await drainWith(3);
     expect([code, cli.stdout]).toEqual([0, "empty is empty\n"]);
     expect(cli.stderr).toBe(`${broken.message}; trying again for 60 s\nthe coordinator answers again\n`);
@@ -240,12 +240,15 @@ describe("a coordinator that goes away meanwhile", () => {
   test.each([
     ["5m", 60_000],
     ["3s", 3_000],
-  ])("ends a command that polls with --timeout %s after %i ms", async (timeout, waitedMs) => {
-    const { code, cli } = await drainWith(Infinity, "--timeout", timeout);
-    expect([code, cli.nowMs - new Harness().nowMs]).toEqual([5, waitedMs]);
-  });
+  ])(
+    "a polling command with --timeout %s gives up on an unreachable coordinator after %i ms",
+    async (timeout, waitedMs) => {
+      const { code, cli } = await drainWith(Infinity, "--timeout", timeout);
+      expect([code, cli.nowMs - new Harness().nowMs]).toEqual([5, waitedMs]);
+    },
+  );
 
-  test("ends the command with 5 when it stays away", async () => {
+  test("a waiting command exits with 5 when the coordinator stays unreachable", async () => {
     const { client } = await web();
     const gone = createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" });
     const cli = new Harness({ client: withProgress(client, (...query) => gone.progress(...query)) });

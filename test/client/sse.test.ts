@@ -1,4 +1,4 @@
-// Server-sent events as the client reads them.
+// Tests the client's parser for server-sent events.
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
@@ -6,7 +6,7 @@ import { EventParser, type ServerEvent } from "../../src/client/sse.ts";
 
 const TEXT = ': open\n\nid: 7\nevent: event\ndata: {"a":"line\\n\\nbreak"}\n\n: alive\n\nevent: end\ndata: {}\n\n';
 
-test("events come out whole however the bytes were cut, comments are dropped", () => {
+test("the server-sent event parser returns complete events however the input is split, and drops comments", () => {
   fc.assert(
     fc.property(fc.array(fc.nat({ max: TEXT.length }), { maxLength: 8 }), (cuts) => {
       const parser = new EventParser();

@@ -1,4 +1,5 @@
-// Ways to the coordinator: a socket, a dialled stream, and what is said where nobody answers.
+// Tests the client's transports to the coordinator (a Unix socket or a dialled stream), and the errors when the
+// coordinator does not answer.
 
 import { connect } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
@@ -11,8 +12,8 @@ import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 
-describe("ways to the coordinator", () => {
-  test("a dialled stream carries requests, event streams and exec alike", async () => {
+describe("client transports", () => {
+  test("a dialled stream to the coordinator supports requests, event streams and exec", async () => {
     const { backend, socketPath, client } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -30,7 +31,7 @@ describe("ways to the coordinator", () => {
     expect(await exec.exited).toBe(0);
   });
 
-  test("where nobody answers, the error says where it looked and what to start", async () => {
+  test("when the coordinator is unreachable, the client's error names the address and says how to start the coordinator", async () => {
     const nobody = createClient({ kind: "socket", socketPath: "/tmp/davit-nobody/davit.sock" });
     await expect(nobody("GET /v1/version")).rejects.toMatchObject({
       code: "unavailable",
@@ -49,7 +50,7 @@ describe("ways to the coordinator", () => {
     });
   });
 
-  test("a server that accepts and says nothing is given up after the time allowed", async () => {
+  test("the client times out when the server accepts but never responds, or when the dial never completes", async () => {
     const silent = createClient(
       {
         kind: "dial",

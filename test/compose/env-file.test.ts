@@ -1,4 +1,4 @@
-// Environment files are read as Docker Compose reads them: each of these cases was compared with it.
+// Tests that env files are parsed as Docker Compose parses them. Each case was compared with Docker Compose.
 
 import { array, assert as check, constantFrom, property, string as anyString } from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -9,7 +9,7 @@ import { load, problems, warnings, web } from "./harness.ts";
 const SHELL = { TAG: "from-shell" };
 const read = (text: string) => parseEnvFile(text, SHELL).values;
 
-describe("an environment file", () => {
+describe("env files", () => {
   test.each([
     ["A=1\n  B = 2\nexport C=3\nexport\tD=4", { A: "1", B: "2", C: "3", D: "4" }],
     ["A: 1\nB:2\nURL: http://x:80/a=b", { A: "1", B: "2", URL: "http://x:80/a=b" }],
@@ -25,11 +25,11 @@ describe("an environment file", () => {
     ['A="one\n# two\nthree"\nB=1', { A: "one\n# two\nthree", B: "1" }],
     ["A=1\nA=2\nB=$A\nC=${NONE:-$A}", { A: "2", B: "2", C: "2" }],
     ["TAG\nNONE\nA=1", { TAG: "from-shell", A: "1" }],
-  ])("%j is read as %j", (text, values) => {
+  ])("the env file %j is parsed as %j", (text, values) => {
     expect(read(text)).toEqual(values);
   });
 
-  test("uses the shell's value of a variable that it also sets itself", () => {
+  test("interpolation in an env file prefers the shell's value of a variable to the value that the file sets", () => {
     expect(read("TAG=from-file\nIMAGE=app:$TAG")).toEqual({ TAG: "from-file", IMAGE: "app:from-shell" });
     const service = web("env_file: [a.env, b.env]", {
       environment: SHELL,
@@ -38,7 +38,7 @@ describe("an environment file", () => {
     expect(service.template.container.env["IMAGE"]).toBe("from-shell b a");
   });
 
-  test("names the line of what cannot be meant so", () => {
+  test("each syntax error in an env file is reported with its line number", () => {
     const { values, problems: found } = parseEnvFile("A='x' y\nB=\"1\"2\n\nnot a line\nC='open\nD=1", {});
     expect(found).toEqual([
       { line: 1, message: "'y' follows the closing quote of A: put it inside the quotes, or a # before it" },
@@ -49,21 +49,21 @@ describe("an environment file", () => {
     expect(values).toEqual({ D: "1" });
   });
 
-  test("warns of a variable that is not set, as a dollar in a password makes one", () => {
+  test("an env file that uses an unset variable, such as a dollar sign in a password, causes a warning", () => {
     const options = { files: { "a.env": "OK='pa$word'\nPASSWORD=pa$word\n" } };
     expect(warnings(load("services: {w: {image: x, env_file: a.env}}", options))).toEqual([
       "a.env:2:1 services.w.env_file[0]: PASSWORD uses the variable word, which is not set: davit uses an empty string; for a literal dollar sign write $$, or put the value in single quotes",
     ]);
   });
 
-  test("in the raw format keeps quotes and dollars, and a name alone takes the shell's value", () => {
+  test("a raw env file keeps quotes and dollar signs, and a name without a value takes the shell's value", () => {
     expect(parseRawEnvFile("A='$B' # c\r\n  B=1 \n#x\nTAG\nNONE\na b=1", SHELL)).toMatchObject({
       values: { A: "'$B' # c", B: "1 ", TAG: "from-shell" },
       problems: [{ line: 6, message: "'a b=1' is not NAME=value" }],
     });
   });
 
-  test("may be saved with a byte-order mark, as UTF-16 and with any line ends", () => {
+  test("an env file can have a byte-order mark, UTF-16 encoding and any line endings", () => {
     const text = "A=ä\n# c\nB='2'\n";
     const variants = [text, `\uFEFF${text}`, text.replaceAll("\n", "\r\n"), text.replaceAll("\n", "\r")].map(
       (variant) => new TextEncoder().encode(variant),
@@ -75,7 +75,7 @@ describe("an environment file", () => {
     }
   });
 
-  test("gives back every value that is written in double quotes", () => {
+  test("any value that is escaped and double-quoted in an env file is parsed back unchanged", () => {
     const isKept = property(anyString({ unit: "grapheme" }), (text) => {
       const value = text.replaceAll("\r", "");
       const written = value.replaceAll(/[\\"$]/g, String.raw`\$&`);
@@ -84,7 +84,7 @@ describe("an environment file", () => {
     expect(() => check(isKept, { numRuns: 300 })).not.toThrow();
   });
 
-  test("is answered with values or with problems on its own lines, whatever it holds", () => {
+  test("parsing an arbitrary env file never throws and reports errors only on lines that exist", () => {
     const piece = constantFrom(
       "A",
       "=",
@@ -112,8 +112,8 @@ describe("an environment file", () => {
   });
 });
 
-describe("values of a Compose file", () => {
-  test("that are booleans are written in lower case, and numbers as their author wrote them", () => {
+describe("values in a Compose file", () => {
+  test("booleans in a Compose environment become lower case, and numbers keep their original spelling", () => {
     const service = web("environment: {DEBUG: False, CACHE: TRUE, MODE: 010, VERSION: 1.10, QUOTED: 'False', ON: yes}");
     expect(service.template.container.env).toEqual({
       DEBUG: "false",
@@ -130,7 +130,7 @@ describe("values of a Compose file", () => {
     ["services:\n  web:\n    image:\u00a0x", "3:5", "no-break space (U+00A0) after 'image:'"],
     ["services:\n  web:\n    image: x\n\u00a0\u00a0\u00a0\u00a0user: me", "4:1", "no-break space (U+00A0) in column 1"],
     ["services:\n  web:\n    image: x\n    ports:\n      -\u200380:80", "5:7", "special space (U+2003) after '-'"],
-  ])("with a space that nobody sees are refused with its name and place: %j", (text, place, name) => {
+  ])("an invisible Unicode space in a Compose file is rejected with its name and position: %j", (text, place, name) => {
     expect(problems(load(text)).find((problem) => problem.startsWith(`compose.yaml:${place} `))).toContain(name);
   });
 });

@@ -1,6 +1,9 @@
-// What one value has that another has not: golden files show only what a key changed.
+// Computes the difference between two values, so that golden files show only the effect of a Compose key.
 
-/** The parts of `after` that differ from `before`, in the shape of `after`; what is gone is null. Undefined when nothing differs. */
+/**
+ * Returns the parts of `after` that differ from `before`, in the shape of `after`. Removed values become null. Returns
+ * undefined if nothing differs.
+ */
 export function differenceOf(before: unknown, after: unknown): unknown {
   if (!isPlain(before) || !isPlain(after))
     return JSON.stringify(before) === JSON.stringify(after) ? undefined : (after ?? null);

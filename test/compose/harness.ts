@@ -1,4 +1,4 @@
-// Compose texts loaded from a directory that is in memory: what every test of this room begins with.
+// Loads Compose texts from an in-memory project directory. Used by all Compose tests.
 
 import { createHash } from "node:crypto";
 import { posix } from "node:path";
@@ -13,16 +13,19 @@ export type Options = {
   readonly environment?: Record<string, string>;
   readonly name?: string;
   readonly profiles?: readonly string[];
-  /** Folders that the stack has a volume for. */
+  /** Folders for which the stack already has a volume. */
   readonly known?: readonly string[];
-  /** Other files, by their path from the project's directory; "data/" is an empty folder. "executable:" in front of a text marks one that anyone may run. */
+  /**
+   * Other files, by path relative to the project directory. "data/" is an empty folder. The prefix "executable:" in a
+   * text marks the file as executable.
+   */
   readonly files?: Record<string, string | Uint8Array>;
 };
 
 const nextTick = createCalendar();
 const DIRECTORY = "/projects/Shop";
 
-/** Loads one text, or several as if each was given with -f. */
+/** Loads one text, or several as if each were passed with -f. */
 export function load(texts: string | readonly string[], options: Options = {}): Loaded {
   const list = typeof texts === "string" ? [texts] : texts;
   const environment = options.environment ?? {};
@@ -67,7 +70,9 @@ function diskOf(files: Readonly<Record<string, string | Uint8Array>>): (path: st
   };
 }
 
-/** Holds two files at most. One named "unreadable" is. */
+/**
+ * Reads a fake folder. More than two files count as too large, and a file named "unreadable" causes a permission error.
+ */
 function folderIn(byPath: ReadonlyMap<string, string | Uint8Array>, folder: string): FolderContents {
   const inside = [...byPath].filter(([path]) => path.startsWith(`${folder}/`) && !path.endsWith("/"));
   if (inside.some(([path]) => path.endsWith("/unreadable")))
@@ -87,7 +92,7 @@ export function sha256(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-/** As a person reads them. */
+/** Returns the errors as they are shown to the user. */
 export function problems(loaded: Loaded): string[] {
   return loaded.problems.map(renderProblem);
 }
@@ -96,14 +101,14 @@ export function warnings(loaded: Loaded): string[] {
   return loaded.warnings.map(renderProblem);
 }
 
-/** The services by their short names; throws when the files have problems. */
+/** Returns the services by short name. Throws if the files have errors. */
 export function services(loaded: Loaded): Record<string, ServiceSpec> {
   const { stack } = loaded;
   if (stack === undefined) throw new Error(problems(loaded).join("\n"));
   return Object.fromEntries(stack.services.map((service) => [service.name.slice(stack.name.length + 1), service]));
 }
 
-/** The one service of a file that has `image: nginx` and these keys. */
+/** Loads a file whose only service has `image: nginx` and these keys, and returns that service. */
 export function web(keys: string, options: Options = {}): ServiceSpec {
   const service = services(load(`services:\n  web:\n    image: nginx\n${keys.replace(/^/gm, "    ")}`, options))["web"];
   if (service === undefined) throw new Error("no service web");

@@ -1,5 +1,5 @@
-// Files that nobody means well with, or that broke on the way: bounded time and memory, a clear problem, never a crash.
-// FUZZ=100000 makes as many inputs as it says; npm test makes FEW.
+// Tests malicious and corrupted Compose files. Loading must take bounded time and memory, report a clear error and
+// never crash. Set FUZZ=100000 to choose the number of random inputs; the default is DEFAULT_RUNS.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,12 +15,14 @@ const bomb = `a: &a [x,x,x,x,x,x,x,x,x,x]\n${["b", "c", "d", "e", "f", "g"].map(
 const many = (count: number): string =>
   `services: {${Array.from({ length: count }, (_, at) => `s${at}: {image: x}`).join(",")}}`;
 
-/** What takes longer is not bounded; the machine may be busy with other tests. */
+/**
+ * A load that takes longer counts as unbounded. The limit is generous because other tests may keep the machine busy.
+ */
 const PATIENCE_MS = 60_000;
-/** For as many inputs as were asked for, ten times what they take. */
+/** The timeout of the fuzz tests: about ten times the expected duration of the requested runs. */
 const FUZZ_MS = Math.max(PATIENCE_MS, 10 * RUNS);
 
-describe("one file", () => {
+describe("a single hostile Compose file", () => {
   test.each([
     ["an alias bomb", bomb, "after its aliases are resolved"],
     ["an anchor around itself", "services: &a\n  web: *a\n", "is inside its own anchor"],
@@ -63,15 +65,19 @@ describe("one file", () => {
       "8 MiB",
     ],
     ["nested variables without an end", `services: {web: {image: "${"${A:-".repeat(10_000)}"}}`, "closing brace"],
-  ])("%s is answered with a problem", { timeout: PATIENCE_MS }, (_what, text, said) => {
-    const loaded = load(text, { environment: { A: "x".repeat(1_000) } });
-    expect(loaded.stack).toBeUndefined();
-    expect(problems(loaded).join("\n")).toContain(said);
-    expect(problems(loaded).join("\n").length).toBeLessThan(200_000);
-  });
+  ])(
+    "a Compose file with %s is rejected with an error of bounded size",
+    { timeout: PATIENCE_MS },
+    (_what, text, said) => {
+      const loaded = load(text, { environment: { A: "x".repeat(1_000) } });
+      expect(loaded.stack).toBeUndefined();
+      expect(problems(loaded).join("\n")).toContain(said);
+      expect(problems(loaded).join("\n").length).toBeLessThan(200_000);
+    },
+  );
 });
 
-describe("several files", () => {
+describe("hostile Compose projects with several files", () => {
   const cases: readonly (readonly [string, string, Options["files"], string])[] = [
     [
       "an include of itself",
@@ -149,13 +155,13 @@ describe("several files", () => {
       "larger than 8 MiB together",
     ],
   ];
-  test.each(cases)("%s is answered with a problem", (_what, text, files, said) => {
+  test.each(cases)("a Compose project with %s is rejected with an error", (_what, text, files, said) => {
     const loaded = load(text, files === undefined ? {} : { files });
     expect(loaded.stack).toBeUndefined();
     expect(problems(loaded).join("\n")).toContain(said);
   });
 
-  test("hundreds of files that include each other in a tree are read or refused in bounded time", () => {
+  test("a tree of over a thousand included Compose files is rejected in bounded time", () => {
     const files: Record<string, string> = {};
     for (let at = 1; at < 1_100; at++)
       files[`f${at}.yaml`] = `include: [f${2 * at}.yaml, f${2 * at + 1}.yaml]\nservices: {s${at}: {image: x}}`;
@@ -163,13 +169,13 @@ describe("several files", () => {
   });
 });
 
-test("what is no regular file is not waited for", () => {
+test("reading a device, a directory or an invalid path as a Compose file returns without blocking", () => {
   expect(readDiskFile("/dev/zero").kind).toBe("failed");
   expect(readDiskFile("/proc").kind).toBe("directory");
   expect(readDiskFile(`${import.meta.filename}/x`).kind).toBe("missing");
 });
 
-describe("whatever the text", () => {
+describe("fuzzed Compose files", () => {
   const fixtures = join(import.meta.dirname, "fixtures", "keys");
   const texts = readdirSync(fixtures)
     .filter((name) => name.endsWith(".yaml"))
@@ -190,15 +196,19 @@ describe("whatever the text", () => {
     "\u{1F600}",
   );
 
-  test("pieces of YAML in any order are answered with a stack or with problems", { timeout: FUZZ_MS }, () => {
-    const isAnswered = property(array(tuple(piece, anyString({ maxLength: 3 })), { maxLength: 40 }), (pieces) =>
-      answers(pieces.flat().join("")),
-    );
-    expect(() => check(isAnswered, { numRuns: RUNS / 2 })).not.toThrow();
-  });
+  test(
+    "random sequences of YAML fragments load as a stack or fail with errors, but never crash the loader",
+    { timeout: FUZZ_MS },
+    () => {
+      const isAnswered = property(array(tuple(piece, anyString({ maxLength: 3 })), { maxLength: 40 }), (pieces) =>
+        answers(pieces.flat().join("")),
+      );
+      expect(() => check(isAnswered, { numRuns: RUNS / 2 })).not.toThrow();
+    },
+  );
 
   test(
-    "real files with parts cut, doubled, swapped or replaced are answered with a stack or with problems",
+    "real Compose files with random parts cut, doubled, inserted or swapped load as a stack or fail with errors, but never crash the loader",
     { timeout: FUZZ_MS },
     () => {
       const edit = tuple(

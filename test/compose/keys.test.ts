@@ -1,5 +1,5 @@
-// A fixture per key of the specification: what davit makes of it, or says of it, kept beside it as a golden file. `vitest -u` writes the
-// golden files anew; the difference is then to be read.
+// Loads one fixture per key of the Compose specification and compares the resulting stack, errors and warnings with a
+// golden file next to it. `vitest -u` rewrites the golden files; review the diff afterwards.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { differenceOf } from "./golden.ts";
 import { load, problems, warnings, web } from "./harness.ts";
 
 const FIXTURES = join(import.meta.dirname, "fixtures", "keys");
-/** What the fixtures' files name. */
+/** The files that the fixtures refer to. */
 const FILES = {
   "site.conf": "listen 80;\n",
   "start.sh": "executable:#!/bin/sh\nexec serve\n",
@@ -32,7 +32,7 @@ const names = readdirSync(FIXTURES)
   .filter((name) => name.endsWith(".yaml"))
   .map((name) => name.slice(0, -".yaml".length));
 
-test.each(names)("%s", async (name) => {
+test.each(names)("the fixture for the Compose key %s matches its golden file", async (name) => {
   const text = readFileSync(join(FIXTURES, `${name}.yaml`), "utf8");
   const loaded = load(text, { files: FILES, environment: ENVIRONMENT });
   const { stack: partly, secrets = [] } = loaded.stack === undefined ? (withoutFaults(text) ?? loaded) : loaded;
@@ -65,7 +65,7 @@ test.each(names)("%s", async (name) => {
   await expect(`${JSON.stringify(golden, undefined, 2)}\n`).toMatchFileSnapshot(join(FIXTURES, `${name}.json`));
 });
 
-/** The services that have no fault, loaded alone: a fixture shows what is right and what is wrong beside each other. */
+/** Loads only the services without errors, because a fixture has valid and invalid services side by side. */
 function withoutFaults(text: string): Loaded | undefined {
   const all = load(text, { files: FILES, environment: ENVIRONMENT });
   const faulty = new Set(all.problems.map(({ path }) => /^services\.([a-z]+)/.exec(path)?.[1]));
@@ -74,7 +74,9 @@ function withoutFaults(text: string): Loaded | undefined {
   return load([text, `services:\n${drop.join("\n")}\n`], { files: FILES, environment: ENVIRONMENT });
 }
 
-/** The paths of a tree's keys as the tables have them: a star where a user chooses the name. */
+/**
+ * Collects the key paths of a YAML tree in the notation of the key tables, with `*` for names that the user chooses.
+ */
 function pathsOf(node: ComposeNode | undefined, at: string, found: Set<string>): Set<string> {
   if (node?.kind === "list") node.items.forEach((item) => pathsOf(item, at, found));
   if (node?.kind !== "map") return found;
@@ -87,12 +89,12 @@ function pathsOf(node: ComposeNode | undefined, at: string, found: Set<string>):
   return found;
 }
 
-/** Where the tables have a star. */
+/** The paths under which the key tables have a `*`. */
 const STARS = new Set(
   Object.keys(KEYS).flatMap((path) => [...path.matchAll(/\.\*/g)].map(({ index }) => path.slice(0, index))),
 );
 
-test("every key that has a verdict stands in a fixture, in its place", () => {
+test("every Compose key that has a support level appears in a fixture at its correct path", () => {
   const found = new Set<string>();
   const fixtures = readdirSync(join(FIXTURES, ".."), { recursive: true, encoding: "utf8" });
   for (const name of fixtures.filter((path) => path.endsWith(".yaml")))

@@ -1,4 +1,4 @@
-// Compose files to stacks, rule by rule, and what is said of files that are wrong.
+// Tests how Compose files are loaded into stacks, and the errors for invalid files.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,19 +11,19 @@ import { renderProblem } from "../../src/compose/tree/node.ts";
 import { parseFile } from "../../src/compose/tree/parse.ts";
 import { load, problems, services, web } from "./harness.ts";
 
-test("a file whose lines end with CR alone is read as any other", () => {
+test("a Compose file with CR-only line endings loads normally", () => {
   const loaded = load("# shop\rservices:\r  web:\r    image: nginx\r");
   expect(services(loaded)["web"]?.template.container.image).toBe("nginx");
 });
 
-test("a code block that was copied with its marks is one problem", () => {
+test("a Compose file that still has its Markdown code fence gets a single error", () => {
   expect(problems(load("```yaml\nservices:\n  web: {image: nginx}\n```\n"))).toEqual([
     "compose.yaml:1:1 the file starts with a code fence, as in Markdown: remove the first and the last line of the block",
   ]);
 });
 
-describe("a service", () => {
-  test("with an image alone gets a name of its stack, one replica and the documented defaults", () => {
+describe("Compose services", () => {
+  test("a service with only an image gets the stack name as a prefix, one replica and the documented defaults", () => {
     const service = web("");
     expect(service).toMatchObject({ name: "shop_web", stack: "shop", mode: { kind: "replicated", replicas: 1 } });
     expect(service.template).toMatchObject({
@@ -39,7 +39,7 @@ describe("a service", () => {
     });
   });
 
-  test("publishes short and long ports, ranges, pairs of ranges, host addresses and protocols", () => {
+  test("a service can publish ports in short and long syntax, with ranges, host addresses and protocols", () => {
     const { ports } = web(
       'ports: ["8080:80", "127.0.0.1:53:53/udp", "8080-8089:80", "3000-3001:4000-4001", {target: 80, published: "9000", mode: host}, "80"]',
     ).template;
@@ -54,7 +54,7 @@ describe("a service", () => {
     ]);
   });
 
-  test("takes environment in both forms, from files and from the command's own environment", () => {
+  test("a service's environment combines env files, its own variables and values from the shell", () => {
     const service = web(
       'env_file: [a.env, {path: missing.env, required: false}]\nenvironment:\n  - "A=1"\n  - HERE\n  - GONE',
       {
@@ -65,7 +65,7 @@ describe("a service", () => {
     expect(service.template.container.env).toEqual({ A: "1", B: "two words", C: "0x", HERE: "yes" });
   });
 
-  test("keeps numbers as they are written where a text is wanted", () => {
+  test("environment values that look like numbers, times or booleans keep their original spelling", () => {
     expect(web("environment: {ZIP: 012, VERSION: 1.10, ON: yes, TIME: 1:30}").template.container.env).toEqual({
       ZIP: "012",
       VERSION: "1.10",
@@ -74,7 +74,7 @@ describe("a service", () => {
     });
   });
 
-  test("cuts a command as a shell does, and leaves a list alone", () => {
+  test("a command string is split into arguments as a shell would split it, and a list is kept unchanged", () => {
     expect(web(`command: serve --name "a b" 'c d'`).template.container.command).toEqual([
       "serve",
       "--name",
@@ -84,7 +84,7 @@ describe("a service", () => {
     expect(web("entrypoint: [sh, -c, 'a b']").template.container.entrypoint).toEqual(["sh", "-c", "a b"]);
   });
 
-  test("has its health checked by the image, a command, HTTP or TCP, or not at all", () => {
+  test("a service's health check can be a command, a shell command, HTTP or TCP, or can be disabled", () => {
     expect(
       web("healthcheck: {test: [CMD, true], interval: 2s, retries: 5, start_period: 1m}").template.health,
     ).toMatchObject({
@@ -108,7 +108,7 @@ describe("a service", () => {
     });
   });
 
-  test("reads deploy: placement, resources, restart and update policies", () => {
+  test("the deploy section sets a service's replicas, labels, placement, resources, and restart and update policies", () => {
     const service = web(
       `deploy:
   replicas: 6
@@ -149,7 +149,7 @@ describe("a service", () => {
     });
   });
 
-  test("mounts named volumes by their full names, absolute paths and tmpfs", () => {
+  test("a service can mount named volumes by their full names, absolute host paths and tmpfs", () => {
     const loaded = load(
       "services:\n  db:\n    image: x\n    volumes: [data:/data, /srv:/srv:ro, shared:/s]\n    tmpfs: /tmp:size=1m\nvolumes:\n  data:\n  shared: {external: true}\n",
     );
@@ -163,8 +163,8 @@ describe("a service", () => {
   });
 });
 
-describe("several files", () => {
-  test("merge mappings, append lists, replace commands, and key ports and mounts by what they mean", () => {
+describe("merging of several Compose files", () => {
+  test("merging Compose files combines mappings, appends lists, replaces commands and deduplicates ports", () => {
     const loaded = load([
       'services:\n  web:\n    image: a\n    command: [one]\n    environment: {A: "1", B: "1"}\n    ports: ["80:80"]\n    cap_add: [NET_ADMIN]',
       'services:\n  web:\n    image: b\n    command: [two]\n    environment: ["B=2"]\n    ports: ["80:80", "81:81"]\n    cap_add: [SYS_TIME]',
@@ -179,7 +179,7 @@ describe("several files", () => {
     expect(loaded.stack?.services[0]?.template.ports.length).toBe(2);
   });
 
-  test("!reset takes a value away, !override replaces it", () => {
+  test("in an override file, !reset removes a value and !override replaces it", () => {
     const loaded = load([
       'services:\n  web:\n    image: a\n    ports: ["80:80"]\n    user: me',
       'services:\n  web:\n    ports: !override ["90:90"]\n    user: !reset null',
@@ -188,14 +188,14 @@ describe("several files", () => {
     expect(loaded.stack?.services[0]?.template.container.user).toBeUndefined();
   });
 
-  test("an empty one changes nothing", () => {
+  test("an override file without services does not change the stack", () => {
     const text = "services:\n  web:\n    image: a\n    ports: ['80:80']\n";
     expect(load([text, "services: {}"]).stack).toEqual(load(text).stack);
   });
 });
 
-describe("problems", () => {
-  test("come all at once, sorted, each with file, line, column and path", () => {
+describe("errors in Compose files", () => {
+  test("all errors of a Compose file are reported together, sorted, each with file, line, column and key path", () => {
     const loaded = load(
       'services:\n  web:\n    image: a\n    ports: ["99999:80"]\n    imagee: b\n    deploy: {replicas: many}\n    secrets: [a]\n',
     );
@@ -217,20 +217,23 @@ describe("problems", () => {
     ["services: {w: {image: a}}\nreplicas: 3", "replicas", "did you mean services.NAME.deploy.replicas?"],
     ["services: {w: {image: a, timeout: 3s}}", "timeout", "known: annotations, attach, "],
     ["services: {w: {image: a}}\nwhat: 3", "what", "known: version, name, services, networks, volumes, "],
-  ])("say of a key in the wrong place where it has a meaning, if that is in few: %s", (text, key, hint) => {
-    const [problem] = problems(load(text));
-    expect(problem).toContain(`${key}: unknown key`);
-    expect(problem).toContain(hint);
-  });
+  ])(
+    "the error for an unknown key suggests its correct place if there are few, and otherwise lists the known keys: %s",
+    (text, key, hint) => {
+      const [problem] = problems(load(text));
+      expect(problem).toContain(`${key}: unknown key`);
+      expect(problem).toContain(hint);
+    },
+  );
 
-  test("of a percentage where Compose has a number name davit's own key", () => {
+  test("the error for a percentage where Compose requires a number names the x-davit key that accepts percentages", () => {
     const text = "services: {w: {image: a, deploy: {rollback_config: {parallelism: 25%}}}}";
     expect(problems(load(text))).toEqual([
       "compose.yaml:1:66 services.w.deploy.rollback_config.parallelism: must be a number, not '25%': set a percentage in x-davit.rollback.parallelism",
     ]);
   });
 
-  test("name what is refused and the way out", () => {
+  test("errors for an undeclared volume, an unsupported option and a misspelled key each explain the cause", () => {
     const text = problems(
       load(
         "services:\n  web:\n    build: .\n    volumes: [nowhere:/x]\n    x-davit: {on_lease_lost: stop, heath: 1}\n    deploy: {mode: replicated-job}\n",
@@ -242,7 +245,7 @@ describe("problems", () => {
     expect(text).toContain("did you mean health?");
   });
 
-  test("a dependency on nothing, and a circle of dependencies, are found", () => {
+  test("a dependency on an unknown service and a dependency cycle are both reported", () => {
     const text = problems(
       load("services:\n  a: {image: x, depends_on: [b]}\n  b: {image: x, depends_on: [a, c]}\n"),
     ).join("\n");
@@ -250,7 +253,7 @@ describe("problems", () => {
     expect(text).toContain("services.a.depends_on: is circular");
   });
 
-  test("every key of the specification has a verdict, or one above it that refuses or ignores it as a whole", () => {
+  test("every key of the Compose specification has a support level, or a parent key that is rejected or ignored as a whole", () => {
     const { paths } = JSON.parse(readFileSync(join(import.meta.dirname, "fixtures/schema-keys.json"), "utf8")) as {
       paths: string[];
     };
@@ -265,14 +268,14 @@ describe("problems", () => {
     expect(without).toEqual([]);
   });
 
-  test("profiles choose services, and a service without one is always there", () => {
+  test("a service with a profile is loaded only when that profile is active, and a service without one is always loaded", () => {
     const text = "services:\n  web: {image: a}\n  debug: {image: b, profiles: [debug]}\n";
     expect(load(text).stack?.services.map((service) => service.name)).toEqual(["shop_web"]);
     expect(load(text, { profiles: ["debug"] }).stack?.services.length).toBe(2);
   });
 });
 
-describe("variables", () => {
+describe("variable interpolation", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["$A ${A}", "1 1"],
     ["${B:-x} ${B-x} ${E:-x} ${E-x}", "x x x "],
@@ -280,11 +283,11 @@ describe("variables", () => {
     ["${B:-${C:-${A}}}", "1"],
     ["$$A $1 100%", "$A $1 100%"],
   ];
-  test.each(cases)("%s becomes %s", (text, expected) => {
+  test.each(cases)("interpolation turns %s into %s", (text, expected) => {
     expect(interpolateText(text, { A: "1", E: "" }).text).toBe(expected);
   });
 
-  test("a required one that is missing is a problem with its sentence, a plain one a warning", () => {
+  test("a missing required variable is an error with the user's message, and any other missing variable is a warning", () => {
     const loaded = load("services:\n  web:\n    image: ${IMAGE:?set IMAGE}\n    user: $NOBODY\n");
     expect(problems(loaded)).toEqual(["compose.yaml:3:12 services.web.image: variable IMAGE is required: set IMAGE"]);
     expect(loaded.warnings.map(renderProblem)).toEqual([
@@ -292,14 +295,14 @@ describe("variables", () => {
     ]);
   });
 
-  test("a text without a dollar stays as it is", () => {
+  test("interpolation leaves a text without a dollar sign unchanged", () => {
     const isKept = property(anyString(), (text) => text.includes("$") || interpolateText(text, {}).text === text);
     expect(() => check(isKept)).not.toThrow();
   });
 });
 
-describe("small languages", () => {
-  test("durations, sizes and words", () => {
+describe("value parsers", () => {
+  test("durations, byte sizes and shell words are parsed, and malformed ones are rejected", () => {
     expect([parseDuration("1h2m3s4ms"), parseDuration("1.5s"), parseDuration("5"), parseDuration("s")]).toEqual([
       3_723_004,
       1_500,

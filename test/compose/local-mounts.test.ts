@@ -1,4 +1,4 @@
-// What becomes of mounts whose source is on the machine where the command runs, and not on the nodes.
+// Tests how davit converts mounts whose source is on the machine that runs the command, not on the nodes.
 
 import { describe, expect, test } from "vitest";
 import { decodeFolder, type FolderEntry } from "../../src/core/model/folder-contents.ts";
@@ -18,11 +18,11 @@ function volumesOf(text: string, options: Options = {}): readonly Pick<VolumeSpe
 
 const USED = "services: {web: {image: a, volumes: ";
 
-describe("a folder that is not there, or empty", () => {
+describe("mounts of a missing or empty local folder", () => {
   test.each([
     ["missing", {}, "'./data' does not exist"],
     ["empty", { "data/": "" }, "'./data' is empty"],
-  ])("becomes a volume of the stack, with a warning (%s)", (_, files, found) => {
+  ])("a mount of a local folder that is %s becomes a volume of the stack, with a warning", (_, files, found) => {
     const loaded = load(`${USED}['./data:/data']}}`, { files });
     expect(services(loaded)["web"]?.template.container.mounts).toEqual([
       { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
@@ -43,7 +43,7 @@ describe("a folder that is not there, or empty", () => {
     ]);
   });
 
-  test("is one volume for all services that name it, however they write it", () => {
+  test("all mounts of the same local folder share one volume, however its path is written", () => {
     const text =
       "services: {a: {image: a, volumes: ['./data:/a', './data/:/b', '${PWD}/data:/c']}, b: {image: b, volumes: [{type: bind, source: data, target: /d}]}}";
     const loaded = load(text, { environment: { PWD: "/projects/Shop" } });
@@ -54,7 +54,7 @@ describe("a folder that is not there, or empty", () => {
     expect(loaded.stack?.volumes.length).toBe(1);
   });
 
-  test("never has the name of a declared volume, nor that of another folder", () => {
+  test("the volume for a local folder never gets the name of a declared volume or of another folder's volume", () => {
     const text = `${USED}['data:/a', './data:/b', './data/db:/c', './data-db:/d']}}\nvolumes: {data: }`;
     const names = volumesOf(text).map(({ name }) => name);
     expect(names[0]).toBe("shop_data");
@@ -62,7 +62,7 @@ describe("a folder that is not there, or empty", () => {
     expect(new Set(names).size).toBe(4);
   });
 
-  test("may lie beside the project, at home, or be the project's own", () => {
+  test("local folders next to the project, in the home directory and inside the project become volumes named after their paths", () => {
     const environment = { HOME: "/home/ann" };
     const text = `${USED}['../shared:/a', '~/notes:/b', '\${HOME}/notes:/c', './.config/app:/d']}}`;
     expect(volumesOf(text, { environment })).toEqual([
@@ -72,7 +72,7 @@ describe("a folder that is not there, or empty", () => {
     ]);
   });
 
-  test("inside another one that containers write to is told to be apart from it", () => {
+  test("a mounted local folder inside another writable one causes a warning that the two become separate volumes", () => {
     const text = (outer: string): string =>
       `services: {proxy: {image: a, volumes: ['${outer}']}, watcher: {image: b, volumes: ['./data/logs:/logs:ro']}}`;
     const apart =
@@ -83,26 +83,26 @@ describe("a folder that is not there, or empty", () => {
     expect(warnings(load(text("./data:/data:ro"))).join()).not.toContain("is inside");
   });
 
-  test("is refused where create_host_path: false wants it to be there", () => {
+  test("a mount of a missing local folder is rejected when create_host_path is false", () => {
     const text = `${USED}[{type: bind, source: ./data, target: /data, bind: {create_host_path: false}}]}}`;
     expect(problems(load(text)).join()).toContain("'./data' does not exist, and create_host_path is false");
   });
 
-  test("is told to be a file perhaps, where the container has a file's name for it", () => {
+  test("a missing mount source whose target looks like a file name causes a warning that suggests creating the file", () => {
     expect(warnings(load(`${USED}['./app.conf:/etc/app.conf']}}`)).join()).toContain(
       "if it should be a file, create it and deploy again",
     );
   });
 });
 
-describe("a small folder", () => {
+describe("mounts of a small local folder", () => {
   const files = { "conf/app.conf": "a", "conf/run.sh": "b" };
   const contentsOf = (loaded: ReturnType<typeof load>, parts: readonly string[] = []): readonly FolderEntry[] => {
     const data = parts.map((part) => loaded.stack?.configs?.find(({ id }) => id === part)?.data ?? "");
     return decodeFolder(Buffer.concat(data.map((text) => Buffer.from(text, "base64"))));
   };
 
-  test("that nobody writes to travels, is readable to all, and is the same for whoever deploys", () => {
+  test("a small read-only folder is copied to the nodes as world-readable files, independent of the local owner and mode", () => {
     const loaded = load(`${USED}['./conf:/etc/app:ro']}}`, { files });
     const [mount] = services(loaded)["web"]?.template.container.mounts ?? [];
     expect(mount).toMatchObject({ kind: "folder", name: "./conf", target: "/etc/app" });
@@ -114,7 +114,7 @@ describe("a small folder", () => {
     expect(warnings(loaded)).toEqual([]);
   });
 
-  test("that a container may write to is a volume that begins with the files, as they are", () => {
+  test("a small writable folder becomes a volume that is seeded with its files, keeping their owner and mode", () => {
     const loaded = load(`${USED}['./conf:/etc/app']}}`, { files });
     const [volume] = loaded.stack?.volumes ?? [];
     expect(volume).toMatchObject({ name: "shop_conf", folder: { path: "./conf" } });
@@ -122,7 +122,7 @@ describe("a small folder", () => {
     expect(warnings(loaded).join()).toContain("at the first deploy only");
   });
 
-  test("is one volume for readers and writers, whichever services are chosen", () => {
+  test("a local folder with a read-only and a writable mount becomes a volume, even if the writing service's profile is inactive", () => {
     const text =
       "services: {web: {image: a, volumes: ['./conf:/w:ro']}, edit: {image: b, profiles: [edit], volumes: ['./conf:/e']}}";
     expect(services(load(text, { files }))["web"]?.template.container.mounts).toEqual([
@@ -130,7 +130,7 @@ describe("a small folder", () => {
     ]);
   });
 
-  test("that is not there yet is an empty one, and follows once it is", () => {
+  test("a read-only mount of a missing local folder becomes an empty folder, with a warning", () => {
     const loaded = load(`${USED}['./certs:/certs:ro']}}`);
     const [mount] = services(loaded)["web"]?.template.container.mounts ?? [];
     expect(contentsOf(loaded, mount?.kind === "folder" ? mount.parts : [])).toEqual([
@@ -143,32 +143,38 @@ describe("a small folder", () => {
 test.each([
   ["larger", { "data/1": "", "data/2": "", "data/3": "" }, "has more than 2 files, too many to copy to the nodes"],
   ["unreadable", { "data/unreadable": "" }, "cannot be copied to the nodes (unreadable: permission denied)"],
-])("a folder that is %s is refused with a way out, unless the stack has a volume for it already", (_, files, fault) => {
-  const refused = `'./data' ${fault}: add it to the image, or copy it into a named volume`;
-  for (const options of ["", ":ro"])
-    expect(problems(load(`${USED}['./data:/data${options}']}}`, { files })).join()).toContain(refused);
-  const known = load(`${USED}['./data:/data']}}`, { files, known: ["./data"] });
-  expect(services(known)["web"]?.template.container.mounts).toMatchObject([{ kind: "volume", volume: "shop_data" }]);
-});
+])(
+  "a mounted local folder that is %s is rejected with a hint, unless the stack already has a volume for it",
+  (_, files, fault) => {
+    const refused = `'./data' ${fault}: add it to the image, or copy it into a named volume`;
+    for (const options of ["", ":ro"])
+      expect(problems(load(`${USED}['./data:/data${options}']}}`, { files })).join()).toContain(refused);
+    const known = load(`${USED}['./data:/data']}}`, { files, known: ["./data"] });
+    expect(services(known)["web"]?.template.container.mounts).toMatchObject([{ kind: "volume", volume: "shop_data" }]);
+  },
+);
 
-describe("a declared volume with a folder of this machine as its device", () => {
+describe("declared volumes whose device is a local folder", () => {
   const volume = (device: string, more = ""): string =>
     `volumes: {data: {driver_opts: {type: none, o: bind, device: '${device}'}${more}}}`;
   const used = (device: string, more = "", mount = "data:/data"): string =>
     `${USED}['${mount}']}}\n${volume(device, more)}`;
 
-  test.each(["./db", "db", "${PWD}/db"])("keeps its name and labels, and stands for the folder (%s)", (device) => {
-    const loaded = load(used(device, ", labels: {a: b}"), { environment: { PWD: "/projects/Shop" } });
-    expect(loaded.stack?.volumes).toMatchObject([
-      { name: "shop_data", driverOpts: {}, labels: { a: "b" }, folder: { path: "./db", isDevice: true } },
-    ]);
-    expect(services(loaded)["web"]?.template.container.mounts).toEqual([
-      { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
-    ]);
-    expect(warnings(loaded).join()).toContain("starts with an empty volume, shop_data");
-  });
+  test.each(["./db", "db", "${PWD}/db"])(
+    "a declared volume whose device is the local folder %s keeps its name and labels and represents that folder",
+    (device) => {
+      const loaded = load(used(device, ", labels: {a: b}"), { environment: { PWD: "/projects/Shop" } });
+      expect(loaded.stack?.volumes).toMatchObject([
+        { name: "shop_data", driverOpts: {}, labels: { a: "b" }, folder: { path: "./db", isDevice: true } },
+      ]);
+      expect(services(loaded)["web"]?.template.container.mounts).toEqual([
+        { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
+      ]);
+      expect(warnings(loaded).join()).toContain("starts with an empty volume, shop_data");
+    },
+  );
 
-  test("is one with a mount of that folder, and a volume for readers too", () => {
+  test("a declared volume and a direct mount of its device folder are the same volume, even if both are read-only", () => {
     const text = `services: {a: {image: a, volumes: ['data:/a:ro']}, b: {image: b, volumes: ['./db:/b:ro']}}\n${volume("./db")}`;
     const loaded = load(text, { files: { "db/first": "1" } });
     const mounted = Object.values(services(loaded)).flatMap(({ template }) => template.container.mounts);
@@ -176,14 +182,14 @@ describe("a declared volume with a folder of this machine as its device", () => 
     expect(loaded.stack?.volumes).toHaveLength(1);
   });
 
-  test("counts from the directory of its own file", () => {
+  test("a volume's relative device path is resolved from the directory of the file that declares it", () => {
     const files = { "more/compose.yaml": used("./db") };
     expect(load("include: [more/compose.yaml]", { files }).stack?.volumes).toMatchObject([
       { folder: { path: "./more/db" } },
     ]);
   });
 
-  test("is left alone where the device is the node's, and refused where it is a file", () => {
+  test("a volume whose device is an absolute path on the node is unchanged, and one whose device is a local file is rejected", () => {
     expect(load(used("/srv/db")).stack?.volumes).toMatchObject([{ driverOpts: { device: "/srv/db" } }]);
     expect(problems(load(used("./db"), { files: { db: "" } })).join()).toContain(
       "'./db' is a file, and the device of shop_data must be a folder",
@@ -191,8 +197,8 @@ describe("a declared volume with a folder of this machine as its device", () => 
   });
 });
 
-describe("a file beside the Compose file", () => {
-  test("travels read-only without :ro too, and a warning says so", () => {
+describe("mounts of a local file", () => {
+  test("a mounted local file is copied to the nodes and is always read-only, with a warning if :ro is missing", () => {
     const files = { "nginx.conf": "events {}" };
     const [readOnly] = mounts("['./nginx.conf:/etc/nginx/nginx.conf:ro']", { files });
     expect(readOnly).toMatchObject({ kind: "config", name: "./nginx.conf", target: "/etc/nginx/nginx.conf" });
@@ -205,7 +211,7 @@ describe("a file beside the Compose file", () => {
   });
 });
 
-test("an absolute path is the node's, as ever", () => {
+test("a mount with an absolute source path stays a bind mount on the node", () => {
   expect(mounts("['/srv/data:/data']")).toEqual([
     { kind: "bind", source: "/srv/data", target: "/data", readOnly: false, createSource: true },
   ]);

@@ -1,11 +1,11 @@
-// Names by which services reach each other beside their own: container_name and links. They are no part of a task's template, so that a file
-// that was deployed before they counted replaces no task.
+// Tests the additional DNS names of services: container_name and links. They are not part of the task template, so
+// redeploying a file from before davit supported them replaces no task.
 
 import { describe, expect, test } from "vitest";
 import { load, problems, services, warnings } from "./harness.ts";
 
 describe("container_name", () => {
-  test("is a name of the service, and leaves the template as it is without one", () => {
+  test("container_name adds a DNS name to the service and does not change its task template", () => {
     const plain = services(load("services: {db: {image: a}}"))["db"];
     const named = services(load("services: {db: {image: a, container_name: shop_postgres}}"))["db"];
     expect(named?.reach).toEqual({ names: ["shop_postgres"] });
@@ -13,7 +13,7 @@ describe("container_name", () => {
     expect(warnings(load("services: {db: {image: a, container_name: shop_postgres}}"))).toEqual([]);
   });
 
-  test("that says nothing new, or is given to what nobody reaches, says nothing", () => {
+  test("container_name is ignored when it repeats the service's name, or when the service is a job or uses the host network", () => {
     const found = services(
       load(
         "services: {db: {image: a, container_name: db}, web: {image: a, container_name: shop_web}, net: {image: a, network_mode: host, container_name: x}, job: {image: a, container_name: y, x-davit: {schedule: '0 3 * * *'}}}",
@@ -22,7 +22,7 @@ describe("container_name", () => {
     expect(Object.values(found).map(({ reach }) => reach)).toEqual([undefined, undefined, undefined, undefined]);
   });
 
-  test("that two services claim is told", () => {
+  test("a container_name that another service also uses causes a warning", () => {
     const text =
       "services: {a: {image: x, container_name: db}, b: {image: x, container_name: db}, db2: {image: x, container_name: a}}";
     expect(warnings(load(text))).toEqual([
@@ -35,7 +35,7 @@ describe("container_name", () => {
 describe("links", () => {
   const started = { condition: "service_started", required: true, restart: false };
 
-  test("give a second name and an order of starts", () => {
+  test("a link adds its alias as a DNS name and makes the service start after the linked one", () => {
     const found = services(
       load("services: {web: {image: a, links: ['db:mysql', cache]}, db: {image: b}, cache: {image: c}}"),
     );
@@ -48,7 +48,7 @@ describe("links", () => {
     });
   });
 
-  test("leave what depends_on says of the same service", () => {
+  test("a link does not override the depends_on condition for the same service", () => {
     const text =
       "services: {web: {image: a, links: [db], depends_on: {db: {condition: service_healthy}}}, db: {image: b}}";
     expect(services(load(text))["web"]?.dependsOn).toEqual([
@@ -56,7 +56,7 @@ describe("links", () => {
     ]);
   });
 
-  test("in a circle set no order, and a warning says so", () => {
+  test("circular links set no start order and cause a warning", () => {
     const loaded = load("services: {a: {image: x, links: [b]}, b: {image: x, links: [a]}, c: {image: x, links: [a]}}");
     expect(Object.values(services(loaded)).map(({ dependsOn }) => dependsOn?.length)).toEqual([
       undefined,
@@ -66,7 +66,7 @@ describe("links", () => {
     expect(warnings(loaded).join("\n")).toContain("services.a.links: are circular, so they set no start order");
   });
 
-  test("to nothing are a problem, and to what no profile chose they wait for nobody", () => {
+  test("a link to an unknown service is an error, and a link to a service in an inactive profile adds no dependency", () => {
     expect(problems(load("services: {a: {image: x, links: ['dbb:c']}, db: {image: x}}")).join()).toContain(
       "there is no service 'dbb'; did you mean db?",
     );

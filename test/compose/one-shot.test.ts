@@ -1,11 +1,12 @@
-// Services that may be meant to run once: Docker Compose starts no container again without restart:, and davit always does.
+// Tests the warning for services that may be meant to run once. Without `restart:`, Docker Compose never restarts a
+// container, while davit always does.
 
 import { expect, test } from "vitest";
 import { load, services, warnings } from "./harness.ts";
 
 const STORAGE = "services:\n  web: {image: minio/minio, command: server /data, restart: always}\n";
 
-test("a setup beside services that are restarted is told, and restarted all the same", () => {
+test("a setup service without a restart policy, next to services that have one, gets a warning and is still restarted", () => {
   const loaded = load(
     `${STORAGE}  setup:\n    image: minio/mc\n    entrypoint: sh -c "mc mb --ignore-existing s/files"`,
   );
@@ -15,7 +16,7 @@ test("a setup beside services that are restarted is told, and restarted all the 
   expect(services(loaded)["setup"]?.template.restart.condition).toBe("any");
 });
 
-test("a script alone in its file is told too", () => {
+test("a shell script without a restart policy gets the restart warning even as the only service in its file", () => {
   expect(warnings(load("services:\n  setup: {image: app, command: sh -c 'migrate && seed'}"))).toHaveLength(1);
 });
 
@@ -26,11 +27,11 @@ test.each([
   ["healthcheck: {test: curl localhost}", "is a server"],
   ["deploy: {replicas: 2}", "is a server"],
   ["x-davit: {schedule: '@daily'}", "is a job"],
-])("a service with %s is not told: it %s", (key) => {
+])("a service with %s gets no restart policy warning, because it %s", (key) => {
   expect(warnings(load(`${STORAGE}  other:\n    image: app\n    ${key}`))).toEqual([]);
 });
 
-test("a service that another one needs is not told", () => {
+test("a service that another service depends on gets no restart policy warning", () => {
   expect(warnings(load(`${STORAGE}  db: {image: db}\n  app: {image: app, ports: ['80'], depends_on: [db]}`))).toEqual(
     [],
   );

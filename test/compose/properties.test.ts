@@ -1,4 +1,5 @@
-// What holds for every file: merging with nothing, texts without variables, order and form of what is written, printing and loading again.
+// Tests properties that hold for all Compose files: merging, interpolation, independence of key order and syntax, and
+// printing and loading again.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,13 +25,13 @@ const OPTIONS = {
   files: { ...FILES, "base.yaml": "services: {common: {image: b}}" },
   environment: { SETTING: "s", PORT: "1" },
 };
-/** Fixtures without faults: each is a real file of a few services. */
+/** The fixtures that load without errors. Each is a real file with a few services. */
 const texts = readdirSync(FIXTURES)
   .filter((name) => name.endsWith(".yaml"))
   .map((name) => ({ name, text: readFileSync(join(FIXTURES, name), "utf8") }))
   .filter(({ text }) => load(text, OPTIONS).stack !== undefined);
 
-/** Services of all sorts, as plain values. */
+/** Generates random service definitions as plain objects. */
 const service = record(
   {
     image: constantFrom(
@@ -59,14 +60,14 @@ function composeOf(declared: Readonly<Record<string, unknown>>): string {
 }
 
 describe("merging", () => {
-  test("with an empty file changes nothing", () => {
+  test("merging a Compose file with an empty file does not change the stack", () => {
     expect(texts.length).toBeGreaterThan(30);
     for (const { name, text } of texts)
       for (const empty of ["", "services: {}\n", "services:\n", "volumes: {}\n"])
         expect(load([text, empty], OPTIONS).stack, name).toEqual(load(text, OPTIONS).stack);
   });
 
-  test("a file with itself gives a stack with the same commands, environments and mounts", () => {
+  test("merging a Compose file with itself does not change the stack", () => {
     for (const { name, text } of texts) {
       const [once, twice] = [load(text, OPTIONS), load([text, text], OPTIONS)];
       if (/^(post_start|pre_stop|deploy-resources|gpus)/.test(name)) continue;
@@ -74,7 +75,7 @@ describe("merging", () => {
     }
   });
 
-  test("is the same in two steps: (a, b, c) is what (a, b) printed and c give", () => {
+  test("merging three Compose files gives the same stack as merging the printed result of the first two with the third", () => {
     const isTurned = property(service, service, service, (a, b, c) => {
       const [x, y, z] = [a, b, c].map((one) => composeOf({ web: one }));
       if (x === undefined || y === undefined || z === undefined) return false;
@@ -86,8 +87,8 @@ describe("merging", () => {
   });
 });
 
-describe("variables", () => {
-  test("a text without a dollar stays as it is", () => {
+describe("variable interpolation", () => {
+  test("interpolation leaves any text without a dollar sign unchanged", () => {
     const isKept = property(
       anyString(),
       (text) => text.includes("$") || interpolateText(text, { x: "y" }).text === text,
@@ -95,14 +96,14 @@ describe("variables", () => {
     expect(() => check(isKept)).not.toThrow();
   });
 
-  test("a doubled dollar is a dollar, whatever stands around it", () => {
+  test("interpolation turns $$ into a literal dollar sign in any text", () => {
     const isDollar = property(anyString(), (text) => interpolateText(text.replaceAll("$", "$$$$"), {}).text === text);
     expect(() => check(isDollar)).not.toThrow();
   });
 });
 
-describe("identity", () => {
-  test("the order of keys and of what has no order does not matter", () => {
+describe("equivalent Compose files", () => {
+  test("the order of keys and of unordered lists in a Compose file does not affect the stack", () => {
     const isTurned = property(service, (one) => {
       const turned = Object.fromEntries(
         Object.entries(one)
@@ -117,7 +118,7 @@ describe("identity", () => {
     expect(() => check(isTurned, { numRuns: 300 })).not.toThrow();
   });
 
-  test("short and long syntax, lists and mappings, numbers and texts that mean the same have one hash", () => {
+  test("equivalent short and long syntax, lists and mappings, and numbers and strings give a service the same hashes", () => {
     const short =
       'services: {web: {image: x, ports: ["8080:80"], environment: ["A=1"], labels: [a=1], cap_add: [B, A], mem_limit: 1g, volumes: ["d:/d:ro"], stop_grace_period: 90s}}\nvolumes: {d: }';
     const long =
@@ -130,7 +131,7 @@ describe("identity", () => {
     expect(hashes[0]).toEqual(hashes[1]);
   });
 
-  test("a file in another place of the project is another name for the same contents", () => {
+  test("moving a config file within the project does not change the service that uses it", () => {
     const at = (file: string) =>
       services(
         load(`services: {web: {image: x, configs: [a]}}\nconfigs: {a: {file: ${file}}}`, { files: { [file]: "same" } }),
@@ -140,7 +141,7 @@ describe("identity", () => {
 });
 
 describe("printing", () => {
-  test("what is printed loads to the same stack", () => {
+  test("a printed Compose configuration loads to the same stack as the original files", () => {
     for (const { name, text } of texts) {
       const first = load(text, OPTIONS);
       if (first.merged === undefined) throw new Error(name);
@@ -150,7 +151,7 @@ describe("printing", () => {
     }
   });
 
-  test("what is printed with its origins loads to the same stack", () => {
+  test("a Compose configuration printed with origin comments loads to the same stack as the original files", () => {
     for (const { name, text } of texts) {
       const first = load(text, OPTIONS);
       if (first.merged === undefined) throw new Error(name);
@@ -158,7 +159,7 @@ describe("printing", () => {
     }
   });
 
-  test("what readers of YAML 1.1 take for a date, a number or a boolean is printed in quotes", () => {
+  test("strings that YAML 1.1 would parse as a date, number or boolean are printed in quotes", () => {
     const text =
       'services: {w: {image: x, ports: ["22:22"], environment: {SINCE: "2024-01-01", MODE: "off", BITS: "0b11", PLAIN: "a b"}}}';
     const { merged } = load(text);
@@ -169,7 +170,7 @@ describe("printing", () => {
     }
   });
 
-  test("printing again changes nothing", () => {
+  test("loading and printing a printed Compose configuration gives the same text", () => {
     for (const { name, text } of texts) {
       const { merged } = load(text, OPTIONS);
       const printed = merged === undefined ? "" : renderCompose(merged, "shop");
@@ -178,7 +179,7 @@ describe("printing", () => {
     }
   });
 
-  test("the example of the project loads without a warning, and so does what is printed of it", () => {
+  test("the shop example loads without warnings, and its printed form loads to the same stack", () => {
     const text = readFileSync(join(import.meta.dirname, "../../examples/shop/compose.yaml"), "utf8");
     const first = load(text, { environment: { STORE_NODE: "n2" } });
     expect([...first.problems, ...first.warnings]).toEqual([]);
@@ -186,7 +187,7 @@ describe("printing", () => {
     expect(load(renderCompose(first.merged, "shop")).stack).toEqual(first.stack);
   });
 
-  test("each value says its file and line, how it was written, and where its variables came from", () => {
+  test("the explained Compose output shows each value's file, line, original text and the origin of its variables", () => {
     const loaded = load(
       ["services:\n  web:\n    image: app:${TAG:-v1}\n    user: $NOBODY\n", "services: {web: {hostname: $HOST}}"],
       {

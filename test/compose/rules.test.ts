@@ -1,6 +1,7 @@
-// A directory of files per rule of the specification: merging, including, extending, variables, profiles; what comes out is kept beside
-// them as a golden file. `vitest -u` writes the golden files anew; the difference is then to be read.
-// compose.yaml and override.yaml are the -f files, `env` holds variables, `profiles` a list; `outside` stands for paths beyond the project.
+// Loads one fixture directory per rule of the Compose specification (merging, include, extends, variables, profiles)
+// and compares the result with its golden file. `vitest -u` rewrites the golden files; review the diff afterwards. In a
+// fixture, compose.yaml and override.yaml are the -f files, `env` holds variables, `profiles` lists profiles, and
+// `outside` holds files outside the project.
 
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
@@ -15,7 +16,7 @@ const OUTSIDE = {
   "outside/home/user/home.conf": "/home/user/home.conf",
 };
 
-test.each(readdirSync(FIXTURES))("%s", async (name) => {
+test.each(readdirSync(FIXTURES))("the fixture for the Compose rule %s matches its golden file", async (name) => {
   const directory = join(FIXTURES, name);
   const files = Object.fromEntries(
     readdirSync(directory, { recursive: true, withFileTypes: true })

@@ -1,4 +1,5 @@
-// Where the values of secrets come from, and every way in which a file can be wrong about them. Values stand in no message and no specification.
+// Tests the sources of secret values and the errors for invalid secret definitions. Secret values must never appear in
+// a message or in the stack specification.
 
 import { describe, expect, test } from "vitest";
 import { MAX_SECRET_BYTES } from "../../src/contract/words.ts";
@@ -12,7 +13,7 @@ function complaint(secret: string, options: Options = {}): string | undefined {
   return problems(load(`${USES}secrets: {db: ${secret}}\n`, options))[0]?.replace(/^\S+ /, "");
 }
 
-describe("a secret that a service uses", () => {
+describe("secrets that a service uses", () => {
   test.each([
     ["{file: ./db.txt}", {}, "secrets.db.file: './db.txt' does not exist"],
     ["{file: ./db.txt}", { files: { "db.txt": "" } }, "secrets.db.file: './db.txt' is empty"],
@@ -26,11 +27,14 @@ describe("a secret that a service uses", () => {
     ["{external: true, file: ./db.txt}", {}, "secrets.db: is external, so it has no file: remove one of the two"],
     ["{}", {}, "secrets.db: needs exactly one of file, environment, external and x-davit.command"],
     ["{x-davit: {}}", {}, "secrets.db.x-davit: needs command, whose output is the value"],
-  ] as const)("%s is refused with its place, for a reason that can be mended", (secret, options, message) => {
-    expect(complaint(secret, options)).toBe(message);
-  });
+  ] as const)(
+    "the invalid secret definition %s is rejected with its key path and the reason",
+    (secret, options, message) => {
+      expect(complaint(secret, options)).toBe(message);
+    },
+  );
 
-  test("may be binary, and just below the limit", () => {
+  test("a secret can be binary and one byte smaller than the size limit", () => {
     const bytes = new Uint8Array(MAX_SECRET_BYTES - 1).fill(0xff);
     const { secrets, stack } = load(`${USES}secrets: {db: {file: ./db.key}}\n`, { files: { "db.key": bytes } });
     expect(secrets).toMatchObject([{ name: "shop_db", from: { kind: "value", bytes } }]);
@@ -39,7 +43,7 @@ describe("a secret that a service uses", () => {
     ]);
   });
 
-  test("cannot have the name of another one", () => {
+  test("two secrets with the same name are rejected", () => {
     const text = `services: {web: {image: nginx, secrets: [a, b]}}
 secrets: {a: {environment: A, name: same}, b: {environment: A, name: same}}
 `;
@@ -55,7 +59,7 @@ test("a secret that no service uses is not read", () => {
   expect(loaded.secrets).toEqual([]);
 });
 
-test("no value is in the specification, nor in the merged file", () => {
+test("secret values appear neither in the stack specification nor in the printed Compose configuration", () => {
   const planted = "planted-value";
   const options = { files: { "db.txt": planted }, environment: { TOKEN: planted } };
   const text =
@@ -74,6 +78,6 @@ test.each([
   ["PASSWORD=ENC[AES256_GCM,data:x,iv:y]\nsops_version=3.9.0\n", "sops"],
   ["age-encryption.org is a site\n", undefined],
   ["sops: a note of mine\n", undefined],
-])("%j is seen as encrypted by %s", (text, by) => {
+])("the encryption tool detected for the secret content %j is %s", (text, by) => {
   expect(encryptedBy(new TextEncoder().encode(text))).toBe(by);
 });

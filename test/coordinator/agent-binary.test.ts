@@ -1,4 +1,5 @@
-// The packed agent: made once for all hosts and all starts of the coordinator, never of another content than its name says.
+// Tests the cache of the compressed agent binary. It is built once for all hosts, survives coordinator restarts, and
+// always matches the hash in its file name.
 
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, statSync, writeFileSync } from "node:fs";
@@ -8,7 +9,7 @@ import { expect, test } from "vitest";
 import { createAgentBinaries } from "../../src/coordinator/nodes/agent-binary.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-/** More than one part, and not all the same. */
+/** Large enough for several chunks, which differ from each other. */
 const VERSION_1 = Buffer.from(Array.from({ length: 1_500_000 }, (_, at) => (at * at) % 251));
 const VERSION_2 = Buffer.from("version 2");
 
@@ -27,7 +28,7 @@ function unpack(gz: Uint8Array): Buffer {
   return Buffer.from(stdout);
 }
 
-test("the agent is packed once, also for hosts that join at once and after a restart", async () => {
+test("the agent binary is compressed only once, even for concurrent joins and after a coordinator restart", async () => {
   const { dataDir, start, write, files } = coordinator();
   write(VERSION_1);
   const binaryFor = start();
@@ -43,7 +44,7 @@ test("the agent is packed once, also for hosts that join at once and after a res
   expect([files(), statSync(join(dataDir, name)).ino]).toEqual([[name], ino]);
 });
 
-test("another version takes the place of the packed one, and what a killed coordinator left of it is removed", async () => {
+test("a different agent version replaces the compressed one, and partial files of a killed coordinator are removed", async () => {
   const { dataDir, start, write, files } = coordinator();
   write(VERSION_1);
   write(VERSION_2, true);
@@ -56,7 +57,7 @@ test("another version takes the place of the packed one, and what a killed coord
   expect(unpack(before).equals(VERSION_1), "an upload that is under way goes on").toBe(true);
 });
 
-test("a binary that was replaced under the running coordinator is refused in words, and leaves nothing behind", async () => {
+test("compressing an agent binary that was replaced while the coordinator runs fails with a clear error and leaves no files", async () => {
   const { start, write, files } = coordinator();
   write(VERSION_1);
   const binary = await start()("x64");

@@ -1,4 +1,5 @@
-// What the coordinator asks of an agent over a connection that ends in the middle of the answer: whoever reads the error learns whose it was.
+// Tests calls from the coordinator to an agent whose connection closes in the middle of the response. The error must
+// name the node.
 
 import { connect, createServer, type Server } from "node:net";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -23,7 +24,7 @@ const LINE = JSON.stringify({
 let folder: string;
 let agent: Server;
 let calls: AgentCalls;
-/** What the agent sends before its connection ends. */
+/** The bytes that the agent sends before it closes the connection. */
 let begin: string;
 
 beforeEach(async () => {
@@ -47,7 +48,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-/** One piece of a body that comes in pieces. */
+/** Encodes one chunk of a chunked HTTP body. */
 function piece(text: string): string {
   return `${text.length.toString(16)}\r\n${text}\r\n`;
 }
@@ -57,12 +58,12 @@ const BROKE_OFF = {
   message: expect.stringMatching(/^the agent of n1 did not finish its answer: /) as unknown,
 };
 
-test("an answer that breaks off is told of with its node", async () => {
+test("a truncated response from an agent fails with an error that names the node", async () => {
   begin = HEAD + piece('{"half":');
   await expect(calls.state(node)).rejects.toMatchObject(BROKE_OFF);
 });
 
-test("lines of a log that breaks off are handed on, and its node is named", async () => {
+test("a truncated log stream delivers the lines received so far, then fails with an error that names the node", async () => {
   begin = HEAD + piece(`${LINE}\n`);
   const lines: AgentLogLine[] = [];
   const reading = calls.logs(
@@ -76,7 +77,7 @@ test("lines of a log that breaks off are handed on, and its node is named", asyn
   expect(lines.map(({ text }) => text)).toEqual(["up"]);
 });
 
-test("who stopped reading a log is told nothing", async () => {
+test("a caller that aborts a log stream gets no error", async () => {
   const stop = new AbortController();
   begin = HEAD + piece(`${LINE}\n`);
   await expect(calls.logs(node, "t1", { follow: "0" }, () => stop.abort(), stop.signal)).resolves.toBeUndefined();

@@ -1,4 +1,5 @@
-// The requests that the coordinator sends to agents. Released agents expect exactly these methods, paths, scopes and bodies.
+// Tests the requests that the coordinator sends to agents. Released agents expect exactly these methods, paths, scopes
+// and bodies.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server } from "node:http";
@@ -64,7 +65,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-test("each request has the method, path, scope and body that released agents expect", async () => {
+test("each request to an agent has the method, path, scope and body that released agents expect", async () => {
   const calls = createAgentCalls(client);
   const { signal } = new AbortController();
   await calls.logs(node, TASK, { follow: "1", tail: "5" }, () => {}, signal);
@@ -96,7 +97,7 @@ test("each request has the method, path, scope and body that released agents exp
   expect(sockets.filter((socket) => !socket.destroyed)).toEqual([]);
 });
 
-test("the agent finds an endpoint only for its method and a valid task ID", () => {
+test("an agent route matches only with the right method and a valid task ID", () => {
   expect(matchAgentRoute("GET", `/v1/tasks/${TASK}/logs`)).toEqual({ name: "taskLogs", taskId: TASK });
   expect(matchAgentRoute("POST", "/v1/images/keep")).toEqual({ name: "keepImages", taskId: "" });
   expect(matchAgentRoute("GET", "/v1/images/keep")).toBeUndefined();
@@ -119,7 +120,7 @@ test("a refused host command fails with the command, the node and the agent's re
   });
 });
 
-test("a request without a response fails at its time limit and closes its socket", async () => {
+test("an agent request without a response times out and closes its socket", async () => {
   status = undefined;
   await expect(client.json(node, "state", {}, 1)).rejects.toMatchObject({
     code: "unavailable",
@@ -128,7 +129,7 @@ test("a request without a response fails at its time limit and closes its socket
   expect(sockets[0]?.destroyed).toBe(true);
 });
 
-test("a request whose body cannot be read fails with that error and does not blame the agent", async () => {
+test("an agent request whose body cannot be read fails with the read error, not with an agent error", async () => {
   function* bytes(): Generator<Uint8Array> {
     yield Buffer.from("half");
     throw new Error("the layer's file is missing");

@@ -1,4 +1,5 @@
-// An upgrade of one agent, through the agent itself: what a coordinator or an agent that is killed leaves is finished by the next try.
+// Tests the upgrade of one agent through the agent itself. If the coordinator or the agent is killed, the next attempt
+// must finish the upgrade.
 
 import { createHash } from "node:crypto";
 import { gunzipSync, gzipSync } from "node:zlib";
@@ -17,10 +18,10 @@ import { answerOf } from "../ssh/host-facts.ts";
 const hash = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
 const [OLD, NEW] = [hash("old"), hash("new")];
 const KEY = "ssh-ed25519 AAAA cluster";
-/** From the start of an agent until its network is in force. */
+/** The time from an agent's start until its network configuration is applied. */
 const SETTLES_MS = 2_000;
 
-/** Time passes for who sleeps. */
+/** A fake clock that advances whenever a caller sleeps. */
 class PassingClock extends FakeClock {
   override sleep(delayMs: number): Promise<void> {
     return this.advance(delayMs);
@@ -29,17 +30,17 @@ class PassingClock extends FakeClock {
 
 type Victim = "the coordinator" | "the agent";
 
-/** A node's host: what lies there, and the agent that runs, which is all that can be asked. */
+/** A fake host with its files and its running agent. The host is reachable only through that agent. */
 class NodeHost {
   readonly clock = new PassingClock();
   installed = OLD;
   running = OLD;
   readonly files = new Map<string, string>();
-  /** Something that the agent runs from is newer than the agent. */
+  /** Whether the agent's binary or one of its files changed after the agent started. */
   #isStale = false;
   #sessions = 1;
   #settledAtMs = 0;
-  /** Moments before and after each command. */
+  /** The number of kill points passed so far. There is one before and one after each command. */
   moments = 0;
   killAt = Infinity;
   readonly #victim: Victim;
@@ -69,7 +70,7 @@ class NodeHost {
   #pass(): void {
     this.moments += 1;
     if (this.moments !== this.killAt) return;
-    // systemd starts it again
+    // systemd restarts the agent.
     if (this.#victim === "the agent") this.#restart();
     throw new DavitError("unavailable", `${this.#victim} was killed`);
   }
@@ -114,7 +115,7 @@ class NodeHost {
   }
 }
 
-/** A coordinator that has just started upgrades the node. */
+/** Upgrades the node from a newly started coordinator. */
 async function upgrade(host: NodeHost): Promise<void> {
   const model = new WorldModel();
   const node = model.state.node.get(model.node("n1")) ?? expect.fail("there is no node");
@@ -130,7 +131,7 @@ async function upgrade(host: NodeHost): Promise<void> {
 }
 
 test.each(["the coordinator", "the agent"] as const)(
-  "with %s killed at any moment of an agent's upgrade, the next try ends with the new agent ready",
+  "when %s is killed at any point of an agent upgrade, the next attempt ends with the new agent ready",
   async (victim) => {
     const whole = new NodeHost(victim);
     await upgrade(whole);

@@ -1,4 +1,4 @@
-// The certificate loop with an authority in memory: when it renews, and what it tells the authority.
+// Tests the certificate loop against an in-memory certificate authority: when it renews, and what its requests contain.
 
 import { expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
@@ -12,7 +12,7 @@ import { FakeClock } from "../fakes/fake-clock.ts";
 const DAY_MS = 86_400_000;
 const HOST = "shop.example.com";
 
-/** Issues a chain that names the time; advises as a test says. */
+/** A fake authority. Its certificates contain the time of issue, and the test sets its renewal advice. */
 class Authority implements CertificateIssuer {
   readonly directoryUrl = "https://acme.test/directory";
   readonly proofKind = () => "http" as const;
@@ -70,7 +70,7 @@ function start(refusal?: IssueRefused): {
   return { clock, authority, loop };
 }
 
-test("a certificate that its authority wants replaced is renewed within the hour in which it says so", async () => {
+test("a certificate is renewed within hours when its authority asks for an early replacement", async () => {
   const { clock, authority, loop } = start();
   await clock.advance(0);
   expect(authority.requests).toHaveLength(1);
@@ -78,17 +78,17 @@ test("a certificate that its authority wants replaced is renewed within the hour
   const first = `${clock.nowMs()}|key`;
   await clock.advance(DAY_MS);
   expect(authority.requests).toHaveLength(1);
-  // as after a mass revocation: the window is over already
+  // The renewal window has already passed, as after a mass revocation.
   authority.advice = { fromMs: clock.nowMs() - 2_000, untilMs: clock.nowMs() - 1_000, goodForMs: 6 * 3_600_000 };
   await clock.advance(7 * 3_600_000);
   expect(authority.requests.length).toBeGreaterThanOrEqual(2);
-  // the advice stays in the past, which must not cause orders without a pause
+  // The advised window stays in the past. This must not cause a tight loop of orders.
   expect(authority.requests.length).toBeLessThan(10);
   expect(authority.requests[1]).toMatchObject({ host: HOST, replaces: first });
   loop.stop();
 });
 
-test("a server that wants to be left alone is not asked before", async () => {
+test("a rate-limited certificate order is not retried before the time that the authority specifies", async () => {
   const { clock, authority, loop } = start(new IssueRefused("too many certificates", 5 * 3_600_000));
   await clock.advance(5 * 3_600_000 - 1_000);
   expect(authority.requests).toHaveLength(1);

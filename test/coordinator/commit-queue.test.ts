@@ -1,4 +1,5 @@
-// The one queue to the state: memory follows the disk, never the other way round.
+// Tests the commit queue, through which all state changes pass. The in-memory state changes only after the change is on
+// disk.
 
 import { describe, expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
@@ -10,7 +11,7 @@ import type { Commit, Committed, Store } from "../../src/ports/store.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
-/** A store whose commits finish when the test says so. */
+/** A store whose commits stay pending until the test resolves or rejects them. */
 class GatedStore implements Pick<Store, "commit"> {
   readonly commits: Commit[] = [];
   readonly gates: { resolve: () => void; reject: (error: Error) => void }[] = [];
@@ -46,7 +47,7 @@ function doorOn(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } 
 }
 
 describe("the commit queue", () => {
-  test("memory shows a change only after the store said that it is durable", async () => {
+  test("the in-memory state shows a change only after the store has made it durable", async () => {
     const store = new GatedStore();
     const { queue } = doorOn(store);
     const done = queue.commit(() => ({ changes: [put("a")], result: "ok" }));
@@ -58,7 +59,7 @@ describe("the commit queue", () => {
     expect(queue.revision).toBe(1);
   });
 
-  test("changes that wait behind a commit are written together, each built on what those before it will have made", async () => {
+  test("changes queued behind a commit are written as one batch, and each sees the results of those before it", async () => {
     const store = new GatedStore();
     const { queue } = doorOn(store);
     const first = queue.commit(() => ({ changes: [put("a")], result: 0 }));
@@ -79,7 +80,7 @@ describe("the commit queue", () => {
     expect(seen).toEqual([1, 2]);
   });
 
-  test("of a group the store is shown what guards the state before it, not what guards what the group itself makes", async () => {
+  test("a batch passes to the store only the preconditions on records that the batch has not already changed", async () => {
     const store = new GatedStore();
     const { queue } = doorOn(store);
     const [a, b] = [asId<"service">("a"), asId<"service">("b")];
@@ -87,7 +88,7 @@ describe("the commit queue", () => {
       ({ op: "put", kind: "service", record: { id, index } }) as unknown as Change;
     const first = queue.commit(() => ({ changes: [put("x")], result: 0 }));
     await settle();
-    // the planner changes a service without a guard; a user who comes after it saw what it made
+    // The planner changes a service without a precondition. A later user request has seen the planner's result.
     const later = [
       queue.commit(() => ({ changes: [service(a, 3)], result: 0 })),
       queue.commit(() => ({ changes: [service(a, 4)], guards: [{ kind: "service", id: a, index: 3 }], result: 0 })),
@@ -102,7 +103,7 @@ describe("the commit queue", () => {
     await Promise.all(later);
   });
 
-  test("a build that refuses takes nobody of its group along", async () => {
+  test("a mutation that throws does not fail the other mutations in its batch", async () => {
     const store = new GatedStore();
     const { queue } = doorOn(store);
     const refused = queue.commit(() => {
@@ -115,7 +116,7 @@ describe("the commit queue", () => {
     expect((await taken).result).toBe(1);
   });
 
-  test("a full disk refuses a change, and the next one is taken", async () => {
+  test("a full disk fails one commit, and the queue accepts the next one", async () => {
     const store = new GatedStore();
     const { queue, fatal } = doorOn(store);
     const refused = queue.commit(() => ({ changes: [put("a")], result: 0 }));
@@ -128,14 +129,14 @@ describe("the commit queue", () => {
     expect([(await next).result, queue.state.volumePin.size, fatal.length]).toEqual([0, 1, 0]);
   });
 
-  test("a change without content is answered without touching the disk", async () => {
+  test("a commit without changes returns its result without writing to the store", async () => {
     const store = new GatedStore();
     const { queue } = doorOn(store);
     expect((await queue.commit(() => ({ changes: [], result: 7 }))).result).toBe(7);
     expect(store.commits).toEqual([]);
   });
 
-  test("an unknown outcome ends the process: the state stays, the waiting are refused, nothing more is taken", async () => {
+  test("a commit with an unknown outcome is fatal: the state is unchanged, and queued and later commits are rejected", async () => {
     const store = new GatedStore();
     const { queue, fatal } = doorOn(store);
     const lost = queue.commit(() => ({ changes: [put("a")], result: 0 }));
@@ -149,7 +150,7 @@ describe("the commit queue", () => {
     expect(queue.state.volumePin.size).toBe(0);
   });
 
-  test("a stale index refuses that commit only", async () => {
+  test("a stale index fails only that commit and is not fatal", async () => {
     const store = new GatedStore();
     const { queue, fatal } = doorOn(store);
     const stale = queue.commit(() => ({ changes: [put("a")], result: 0 }));
@@ -159,7 +160,7 @@ describe("the commit queue", () => {
     expect(fatal).toEqual([]);
   });
 
-  test("moves what counts time along with a clock that was set before anything is dated by it, and once", async () => {
+  test("after a wall-clock jump, the commit queue shifts stored timestamps once, before it records any new ones", async () => {
     const world = new WorldModel();
     const clock = new FakeClock(1_000_000, world.nowMs);
     const id = world.node("n1");

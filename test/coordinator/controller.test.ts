@@ -28,7 +28,7 @@ function setUp() {
   return { clock, errors, context: { ...controllerContext(clock), log } };
 }
 
-test("a controller runs only between its start and its stop", async () => {
+test("a controller runs only after it is started and until it is stopped", async () => {
   const { clock, context } = setUp();
   let runs = 0;
   const controller = new Example(context, () => void runs++, { wakeOn: "any change" });
@@ -46,7 +46,7 @@ test("a controller runs only between its start and its stop", async () => {
   expect(await change()).toEqual([2, "stopped"]);
 });
 
-test("a run that throws is retried, logged once, and shown in the status until a run succeeds", async () => {
+test("a controller run that throws is retried, logged once, and shown in the status until a run succeeds", async () => {
   const { clock, context, errors } = setUp();
   let isBroken = true;
   const controller = new Example(context, () => {
@@ -82,7 +82,7 @@ test("a job that throws is retried after a delay that doubles up to a minute, an
   expect(controller.status()).toMatchObject({ failures: 9, lastRun: { ok: false, error: "no answer" } });
 });
 
-test("the success of an early step does not reset the backoff of a later step", async () => {
+test("the success of a job's earlier step does not reset the backoff of its later step", async () => {
   const { clock, context } = setUp();
   let step = "copy";
   let failures = 0;
@@ -99,11 +99,11 @@ test("the success of an early step does not reset the backoff of a later step", 
   controller.start();
   await clock.advance(40_000);
   expect(failures).toBe(6);
-  // the job has reported the failure itself
+  // The job has reported the failure itself.
   expect(controller.status()).toMatchObject({ failures: 0, lastRun: { ok: false, error: "the name is taken" } });
 });
 
-test("the failure of a job leaves the status when the job is no longer needed", async () => {
+test("a job's failure is cleared from the controller's status when the job is no longer needed", async () => {
   const { clock, context } = setUp();
   let isNeeded = true;
   const controller = new Example(context, (jobs) => {

@@ -1,9 +1,9 @@
-// Hosts that join now, as others see them.
+// Tests the list of hosts whose join is in progress.
 
 import { expect, test } from "vitest";
 import { JoinsUnderWay } from "../../src/coordinator/nodes/joins-under-way.ts";
 
-test("a host that joins is listed with the steps that run, until its join ends", () => {
+test("a joining host is listed with its running steps until its join ends", () => {
   const joins = new JoinsUnderWay();
   const host = { address: { host: "10.0.0.11", port: 22 }, name: undefined, startedAtMs: 5 };
   const tell = joins.begin("a", host);

@@ -1,4 +1,4 @@
-// When the issuer gets a new signing key, and how long an old one is kept.
+// Tests when the token issuer gets a new signing key, and how long a retired key is kept.
 
 import { describe, expect, test } from "vitest";
 import { KEY_KEPT_MS, KEY_LIFE_MS, planKeys, rotate } from "../../src/coordinator/keys/key-rotation.ts";
@@ -16,8 +16,8 @@ function stateWith(...keys: readonly IssuerKey[]): MutableState {
   return state;
 }
 
-describe("the issuer's keys", () => {
-  test("a young key stays alone, a month-old one gets a successor and retires", () => {
+describe("signing key rotation", () => {
+  test("a signing key is retired and replaced when it is a month old, and not earlier", () => {
     const state = stateWith(key("a", 0));
     expect(planKeys(state, KEY_LIFE_MS - 1).isNewDue).toBe(false);
     applyChanges(state, rotate(state, KEY_LIFE_MS, key("b", KEY_LIFE_MS)).changes);
@@ -26,7 +26,7 @@ describe("the issuer's keys", () => {
     expect(rotate(state, KEY_LIFE_MS + 1, key("c", KEY_LIFE_MS + 1)).changes).toEqual([]);
   });
 
-  test("a retired key is dropped when nodes and tokens have no use for it any more, not before", () => {
+  test("a retired signing key is dropped only when neither nodes nor tokens need it", () => {
     const retired: IssuerKey = { ...key("a", 0), retiredAtMs: KEY_LIFE_MS };
     const nowMs = KEY_LIFE_MS + KEY_KEPT_MS;
     const state = stateWith(retired, key("b", nowMs));
@@ -46,7 +46,7 @@ describe("the issuer's keys", () => {
     expect(planKeys(state, nowMs).drop).toEqual([retired]);
   });
 
-  test("a state without a key gets one", () => {
+  test("a new signing key is due when the state has none", () => {
     expect(planKeys(stateWith(), 1).isNewDue).toBe(true);
   });
 });

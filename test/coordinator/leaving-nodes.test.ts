@@ -1,4 +1,5 @@
-// What a node whose host shuts down is told: how many of its tasks are still on their way, whenever that changes.
+// Tests the updates that a node receives while its host shuts down: the number of its tasks that are still moving, sent
+// whenever it changes.
 
 import { expect, test } from "vitest";
 import type { CommitQueue, Draft } from "../../src/coordinator/commit-queue.ts";
@@ -8,7 +9,7 @@ import { silentLog } from "../fakes/silent-log.ts";
 import { template } from "../fakes/world-model.ts";
 import { nodeId, nodes, placesOf, replicated } from "../core/place/placing.ts";
 
-test("a node that leaves is told of each change until nothing is on its way, and everybody once what becomes of its tasks", () => {
+test("a node that shuts down is notified of each change in its number of moving tasks, and one event describes the move", () => {
   const world = nodes(2);
   world.deploy("web", replicated(4), template({ settleMs: 2_000 }));
   world.deploy("agent", { kind: "global" }, template({ image: "agent:v1" }));
@@ -33,7 +34,7 @@ test("a node that leaves is told of each change until nothing is on its way, and
   pass();
   expect(told).toEqual([2]);
   expect(events).toEqual(["n1 shuts down: moving 2 tasks away; 1 stays with it"]);
-  // a new session of the same agent: it does not know what was said in the one before
+  // The same agent starts a new session. It has not seen the messages of the previous one.
   leaving.note(nodeId("n1"), true);
   pass();
   expect(told).toEqual([2, 2]);

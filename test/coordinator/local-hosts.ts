@@ -1,4 +1,4 @@
-// Lets the coordinator's work on volumes run its real scripts in a directory of this machine. Each node is a ScriptHost.
+// Runs the coordinator's real volume scripts in a local directory. Each node is a ScriptHost.
 
 import type { VolumeHostsInput } from "../../src/coordinator/nodes/volume-hosts.ts";
 import { reasonOf } from "../../src/core/model/errors.ts";
@@ -42,7 +42,7 @@ export function localHosts(...hosts: readonly LocalNode[]): VolumeHostsInput {
     clusterId: "c",
     stream,
     shell,
-    // as between real nodes, the data arrives even if its sender fails in the end
+    // As between real nodes, the data arrives even if the sender then fails.
     pipe: async (from, to) => {
       const sent = await start(from.node, from.argv);
       const received = await start(to.node, to.argv, sent.stdout);

@@ -1,4 +1,5 @@
-// What a node's agent tells of itself and its network, and that it is taken back.
+// Tests how the coordinator stores the facts that an agent reports about itself and its network, and clears those that
+// are no longer reported.
 
 import { expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -10,7 +11,7 @@ import { silentLog } from "../fakes/silent-log.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
-test("a trouble that is no longer told is over, and so is what a newer agent knew", async () => {
+test("a node's network error and protocol version are cleared when its agent stops reporting them", async () => {
   const world = new WorldModel();
   const id = world.node("n1");
   const clock = new FakeClock();
@@ -34,7 +35,7 @@ test("a trouble that is no longer told is over, and so is what a newer agent kne
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("protocol");
 });
 
-test("an engine outage has one event at each end, and a restart of the agent meanwhile loses no facts", async () => {
+test("an engine outage emits one event when it begins and one when it ends, and an agent restart during it loses no facts", async () => {
   const world = new WorldModel();
   const id = world.node("n1");
   const clock = new FakeClock();

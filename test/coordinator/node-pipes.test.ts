@@ -1,4 +1,5 @@
-// Which way data takes between two nodes, and that no program is left waiting when the other one fails.
+// Tests whether data between two nodes flows directly or through the coordinator, and that no program is left waiting
+// when the other one fails.
 
 import { once } from "node:events";
 import { expect, test } from "vitest";
@@ -13,7 +14,7 @@ import { silentLog } from "../fakes/silent-log.ts";
 const [first, second] = [...new Shop().world.state.node.values()] as [Node, Node];
 const LINE = Buffer.from("\n");
 
-/** Two hosts with the programs "ask", "echo" and "fail", and a direct way between them. */
+/** Two fake hosts with the programs "ask", "echo" and "fail", and a direct connection between them. */
 class Hosts {
   readonly clock = new FakeClock();
   readonly heard: string[] = [];
@@ -69,7 +70,7 @@ class Hosts {
   }
 }
 
-test("nodes that cannot reach each other use the coordinator at once, and try the direct way again later", async () => {
+test("nodes that cannot reach each other fall back to the coordinator immediately, and retry the direct connection later", async () => {
   const hosts = new Hosts();
   hosts.way = "closed";
   await hosts.copy();
@@ -81,7 +82,7 @@ test("nodes that cannot reach each other use the coordinator at once, and try th
   expect([hosts.logins, hosts.heard.length]).toEqual([2, 2]);
 });
 
-test("programs whose direct connection breaks do not run twice, and the next try uses the coordinator", async () => {
+test("a transfer fails without running twice when its direct connection breaks, and the next attempt uses the coordinator", async () => {
   const hosts = new Hosts();
   hosts.way = "breaks";
   await expect(hosts.copy()).rejects.toThrow("no connection");
@@ -90,7 +91,7 @@ test("programs whose direct connection breaks do not run twice, and the next try
   expect(hosts.heard).toEqual(["head data"]);
 });
 
-test("a receiver that fails is the reason that is told", async () => {
+test("a transfer whose receiver fails reports the receiver's error", async () => {
   const hosts = new Hosts();
   hosts.way = "closed";
   await expect(hosts.copy("fail")).rejects.toThrow("disk full");

@@ -1,4 +1,4 @@
-// What agents report reaches the state, also when what it was to be committed with is refused.
+// Tests that agent reports reach the state, even when the batch that contained them is rejected.
 
 import { expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
@@ -12,7 +12,7 @@ import { FakeClock, settle } from "../fakes/fake-clock.ts";
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, with: () => SILENT };
 
-/** Observations on this state, and what was committed of events. */
+/** Creates Observations on this state and collects the committed events. */
 function observing(state: MutableState, refusalOf: () => DavitError | undefined = () => undefined) {
   const events: EventDraft[] = [];
   const commit = async (committed: Commit): Promise<Committed> => {
@@ -34,23 +34,26 @@ function status(id: TaskId, attempt: number): TaskStatus {
 test.each([
   ["a report whose group of changes is refused", new DavitError("out_of_sequence", "changed in between"), BATCH_MS],
   ["a report that a full disk does not take", new DiskFullError("the disk is full"), 1_000],
-])("%s is committed with the next, unless the agent said more since", async (_title, refusal, retryMs) => {
-  const [task, other] = [asId<"task">("t1"), asId<"task">("t2")];
-  const node = asId<"node">("n1");
-  const state = emptyState();
-  for (const id of [task, other])
-    state.task.set(id, { id, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
-  let refusals = 1;
-  const { observations, clock, queue } = observing(state, () => (refusals-- > 0 ? refusal : undefined));
-  observations.tasks(node, [status(task, 1), status(other, 1)], []);
-  await clock.advance(BATCH_MS);
-  await settle();
-  expect(queue.state.taskStatus.size).toBe(0);
-  observations.tasks(node, [status(other, 2)], []);
-  await clock.advance(retryMs);
-  await settle();
-  expect([task, other].map((id) => queue.state.taskStatus.get(id)?.attempt)).toEqual([1, 2]);
-});
+])(
+  "%s is committed with the next batch, unless the agent has sent a newer status",
+  async (_title, refusal, retryMs) => {
+    const [task, other] = [asId<"task">("t1"), asId<"task">("t2")];
+    const node = asId<"node">("n1");
+    const state = emptyState();
+    for (const id of [task, other])
+      state.task.set(id, { id, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
+    let refusals = 1;
+    const { observations, clock, queue } = observing(state, () => (refusals-- > 0 ? refusal : undefined));
+    observations.tasks(node, [status(task, 1), status(other, 1)], []);
+    await clock.advance(BATCH_MS);
+    await settle();
+    expect(queue.state.taskStatus.size).toBe(0);
+    observations.tasks(node, [status(other, 2)], []);
+    await clock.advance(retryMs);
+    await settle();
+    expect([task, other].map((id) => queue.state.taskStatus.get(id)?.attempt)).toEqual([1, 2]);
+  },
+);
 
 test("an event about a task whose service was removed names the service and the task", async () => {
   const state = emptyState();

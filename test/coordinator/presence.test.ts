@@ -1,4 +1,5 @@
-// Many nodes that come or go together are one judgement and one commit.
+// Tests how the coordinator tracks node presence: simultaneous changes are evaluated and committed once, and stalls or
+// a full disk do not distort the result.
 
 import { describe, expect, test } from "vitest";
 import { DiskFullError } from "../../src/core/model/errors.ts";
@@ -10,8 +11,8 @@ import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
-describe("presence", () => {
-  test("of many nodes that come, go and are lost together is judged once and written down once", async () => {
+describe("node presence", () => {
+  test("many nodes that connect, disconnect or are lost together cause one presence update, and their loss is one commit", async () => {
     const world = new WorldModel();
     const ids = Array.from({ length: 50 }, (_, at) => world.node(`n${at + 1}`));
     const clock = new FakeClock();
@@ -61,7 +62,7 @@ describe("presence", () => {
     loop.stop();
   });
 
-  test("of a node that is lost is written down as of when that was judged, however long the disk takes", async () => {
+  test("a lost node is recorded with the time at which it was declared lost, even if the commit is slow", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -91,7 +92,7 @@ describe("presence", () => {
     const judgedMs = clock.nowMs();
     loop.stop();
     await clock.advance(5_000);
-    // wall time is of whole milliseconds, boot time is not
+    // Wall time has whole milliseconds, but boot time does not.
     clock.stepWall(0.3);
     slow.resolve();
     await first;
@@ -99,7 +100,7 @@ describe("presence", () => {
     expect(queue.state.nodeStatus.get(lost ?? "")?.unseenSinceMs).toBe(judgedMs);
   });
 
-  test("is judged anew after a stall by whoever plans first: nobody could be heard in it", async () => {
+  test("after a coordinator stall, a lost node counts as only just silent, because no heartbeat could be received", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -120,7 +121,7 @@ describe("presence", () => {
     }
     loop.catchUp();
     expect(loop.silentMs(id)).toBeGreaterThan(5_000);
-    // as a stopped process, in which no tick has its turn
+    // Simulates a suspended process, in which no timer fires.
     loop.stop();
     await clock.advance(5_000);
     loop.catchUp();
@@ -128,7 +129,7 @@ describe("presence", () => {
     expect(loop.silentMs(id)).toBe(0);
   });
 
-  test("counts most nodes as silent for whoever plans first after a short pause, in which they fell silent", async () => {
+  test("catching up after a short coordinator pause suspends failover if most nodes became silent during it", async () => {
     const world = new WorldModel();
     const ids = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -151,7 +152,7 @@ describe("presence", () => {
     expect(loop.failoverSuspended).toBe(true);
   });
 
-  test("of a node that is lost while the disk is full is written down once there is room", async () => {
+  test("the loss of a node while the disk is full is recorded once there is space", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();

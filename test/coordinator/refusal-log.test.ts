@@ -1,4 +1,4 @@
-// Refused requests reach the audit trail combined, a few writes for any number of them.
+// Tests that refused requests are aggregated in the audit trail, so that any number of them causes only a few writes.
 
 import { describe, expect, test } from "vitest";
 import { RefusalLog, WRITE_MS } from "../../src/coordinator/refusal-log.ts";
@@ -24,7 +24,7 @@ function refuse(log: RefusalLog, subject: string): void {
 }
 
 describe("the log of refused requests", () => {
-  test("ten thousand refusals of one kind are one entry in one write", async () => {
+  test("ten thousand identical refused requests become one audit entry in one write", async () => {
     const clock = new FakeClock();
     const { log, writes } = logOn(clock);
     const startMs = clock.nowMs();
@@ -36,7 +36,7 @@ describe("the log of refused requests", () => {
     expect(writes.length).toBe(1);
   });
 
-  test("what a full disk does not take is written once there is room", async () => {
+  test("refused requests that cannot be written to a full disk are written once there is space", async () => {
     const clock = new FakeClock();
     const { log, writes, disk } = logOn(clock);
     disk.isFull = true;

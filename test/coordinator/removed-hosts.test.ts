@@ -1,4 +1,5 @@
-// Hosts that were off when their node was removed: they are cleaned when they answer, not for ever, and not while they join.
+// Tests the cleanup of hosts that were offline when their node was removed. They are cleaned up when they respond, the
+// retries have a time limit, and cleanup pauses during a join.
 
 import { expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
@@ -14,7 +15,7 @@ import { FakeClock, settle } from "../fakes/fake-clock.ts";
 const ID = asId<"node">("n2");
 const MINUTE_MS = 60_000;
 
-/** A coordinator that remembers one removed node, and a host that answers as `answer` says. */
+/** Starts a coordinator with one removed node. `answer` supplies the result of each cleanup attempt. */
 function begun(answer: () => Cleaning | Error) {
   const clock = new FakeClock();
   const events: string[] = [];
@@ -54,7 +55,7 @@ function begun(answer: () => Cleaning | Error) {
 
 const isOff = new DavitError("ssh_failed", "the host cannot be reached");
 
-test("a removed host is cleaned soon after it answers, and then forgotten", async () => {
+test("a removed host is cleaned up soon after it responds, and its record is then deleted", async () => {
   let isOn = false;
   const { clock, events, state, hosts } = begun(() => (isOn ? { kind: "cleaned", message: "" } : isOff));
   await clock.advance(MINUTE_MS);
@@ -65,7 +66,7 @@ test("a removed host is cleaned soon after it answers, and then forgotten", asyn
   expect(state.removedNode.size).toBe(0);
 });
 
-test("a host that stays away is tried ever less often, for a month, and then given up with the reason", async () => {
+test("cleanup of an unreachable removed host is retried with backoff for a month, then abandoned with the reason", async () => {
   const { clock, events, tries, state } = begun(() => isOff);
   await clock.advance(60 * MINUTE_MS);
   const inFirstHour = tries.length;
@@ -80,7 +81,7 @@ test("a host that stays away is tried ever less often, for a month, and then giv
   expect(tries.length).toBe(before);
 });
 
-test("a refusal counts only once it has lasted: a host that starts lets nobody in at first", async () => {
+test("a removed host's refusal of the login counts as final only when it persists, because a booting host refuses logins", async () => {
   const answers: Cleaning[] = [{ kind: "no-access", message: "no" }];
   const { clock, events } = begun(() => answers[0] ?? isOff);
   await clock.advance(MINUTE_MS);
@@ -89,7 +90,7 @@ test("a refusal counts only once it has lasted: a host that starts lets nobody i
   expect(events).toEqual(["node.cleaned"]);
 });
 
-test("a host that joins is not cleaned meanwhile", async () => {
+test("cleanup of removed hosts does not run while it is paused for a join", async () => {
   const { clock, tries, hosts } = begun(() => ({ kind: "cleaned", message: "" }));
   const resume = await hosts.pause();
   await clock.advance(MINUTE_MS);

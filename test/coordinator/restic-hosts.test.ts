@@ -1,4 +1,5 @@
-// Backups and trial restores with the real scripts. A small program stands for restic, and prints errors as restic 0.14 and 0.18 do.
+// Tests backups and trial restores with the real scripts. A small fake restic prints errors in the formats of restic
+// 0.14 and 0.18.
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +17,10 @@ const place: BackupPlace = {
 };
 const DATA = "volumes/data/_data";
 
-/** Snapshots are folders of repo/. The files `errors`, `during-backup` and `after-restore` say what goes wrong. */
+/**
+ * A fake restic whose snapshots are folders in repo/. The files `errors`, `during-backup` and `after-restore` inject
+ * failures.
+ */
 const RESTIC = `#!/bin/bash
 shift 7
 for last; do :; done
@@ -60,7 +64,7 @@ test.each([
 });
 
 test("files that vanish, or are replaced, do not fail a backup", async () => {
-  // the loop waits for the next tick of the kernel's clock
+  // The loop waits for the next tick of the kernel's clock.
   host.sh(`echo 'touch old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
   await backUp([
     { error: { Op: "lstat", Path: "_data/gone", Err: 2 }, item: "/v/_data/gone" },
@@ -81,7 +85,7 @@ test("a backup fails if restic reports missing files in an unknown form", async 
   await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic could not read all files");
 });
 
-test("the snapshot of a failed backup is listed as incomplete, and restored only by its id", async () => {
+test("the snapshot of a failed backup is listed as incomplete, and can be restored only by its ID", async () => {
   const errors = [{ error: { Err: 5 }, item: "_data/top" }];
   const restored = async (snapshot: string): Promise<string> => {
     await restic.restore(place, snapshot, 0);
@@ -96,7 +100,10 @@ test("the snapshot of a failed backup is listed as incomplete, and restored only
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
 });
 
-/** The files are older than the backup by more than a tick of the kernel's clock, and what follows is newer. */
+/**
+ * Waits before the backup, so that existing files are older than it by more than one kernel clock tick, and later
+ * changes are newer.
+ */
 async function backUpLater(): Promise<void> {
   const untilLater = "touch -d '0.05 seconds' mark; until touch now; [ now -nt mark ]; do :; done";
   host.sh(untilLater);
@@ -117,7 +124,7 @@ test.each([
   expect(host.sh("ls volumes")).toBe("data");
 });
 
-test("a trial restore misses a file in a folder that has changed since", async () => {
+test("a trial restore detects a missing file even if its folder has changed since the backup", async () => {
   await backUpLater();
   host.sh(`touch ${DATA}/a/new; echo 'rm a/file' > after-restore`);
   await expect(restic.verify(place, 0)).rejects.toThrow("a/file is missing");
@@ -127,7 +134,7 @@ test.each([
   "echo more >> a/file; rm b/file; mkdir new; touch new/file; mv top renamed",
   "touch -r top mark; echo 2 > top; touch -r mark top",
   "mv a c; mv b a; mkdir b; mv c b/c",
-])("a trial restore leaves out files that changed after the backup by: %s", async (change) => {
+])("a trial restore ignores files that were changed after the backup by: %s", async (change) => {
   await backUpLater();
   host.sh(`cd ${DATA}; ${change}`);
   expect(await restic.verify(place, 0)).toMatchObject({ files: 3 });

@@ -1,4 +1,5 @@
-// The state of ten nodes is restored from an old backup: the real coordinator on its database, and real agents in memory, which have gone on meanwhile.
+// Restores a cluster of ten nodes from an outdated backup. Uses the real coordinator and database, and real in-memory
+// agents whose state is newer than the backup.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +33,7 @@ import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
 const NODES = 10;
 const SECRET = new Uint8Array(32).fill(5);
-/** Signatures are made by other threads: they get some turns of the loop for each step of the clock. */
+/** Event loop turns per clock step. Signatures are computed on other threads, which need this time. */
 const TURNS = 30;
 
 class Cluster {
@@ -66,7 +67,7 @@ class Cluster {
     },
   };
 
-  /** IDs of the running containers, and how many were ever made. */
+  /** Returns the IDs of the running containers and the number of containers ever created. */
   containers(): { readonly running: readonly string[]; readonly made: number } {
     const worlds = [...this.#worlds.values()];
     return {
@@ -75,7 +76,7 @@ class Cluster {
     };
   }
 
-  /** Milliseconds of its clock until something holds. */
+  /** Advances the clock until the condition holds, and returns the simulated time in milliseconds. */
   async until(what: string, holds: () => boolean): Promise<number> {
     const startedMs = this.clock.bootMs();
     while (!holds()) {
@@ -138,7 +139,7 @@ async function scale({ queue }: Running, { clock }: Cluster, replicas: number): 
   await queue.commit((state) => deployStack(stack)(state, commandContext(clock.nowMs())));
 }
 
-test("ten nodes obey a coordinator that starts from an old backup, no container restarts, and new tasks get a node", async () => {
+test("ten nodes accept a coordinator restored from an old backup, no container restarts, and new tasks are scheduled", async () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-ten-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const keys = await createKeys();

@@ -1,4 +1,5 @@
-// A backup is put in place with the real database, and a real agent that has obeyed later starts of the coordinator must obey the restored one.
+// Tests restoring a backup with the real database. A real agent that has accepted later coordinator epochs must accept
+// the restored coordinator.
 
 import { Database } from "bun:sqlite";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -40,7 +41,7 @@ function chainTo(last: number, branch = "a", from: EpochChain = []): EpochChain 
   return [...from, ...rest.map((epoch) => ({ epoch, nonce: `${epoch}${branch}` }))];
 }
 
-/** Data of a coordinator with one node, after these starts. */
+/** Writes the data directory of a coordinator that has one node and has started with these epochs. */
 async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
   const { store } = await openStore({ dataDir, clock: CLOCK });
   for (const epoch of chain) await store.beginEpoch(epoch);
@@ -74,7 +75,7 @@ async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
   return await unpackBackup((await packBackup(about, { "davit.db": bytes, "secret.key": SECRET })).bytes);
 }
 
-/** An agent that runs a task and has obeyed these starts. */
+/** Returns an agent that runs a task and has accepted these epochs. */
 async function nodeAfter(chain: EpochChain): Promise<AgentWorld> {
   const world = await agentWith(keys).start();
   const side = new CoordinatorSide(keys, chain, world.clock);
@@ -88,7 +89,7 @@ async function nodeAfter(chain: EpochChain): Promise<AgentWorld> {
   return world;
 }
 
-/** With a node, or none that answers. */
+/** Returns a restorer that reaches this node. Without one, no node responds. */
 function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInput> = {}): Restorer {
   return createRestorer({
     clock: world?.clock ?? agentWith(keys).clock,
@@ -111,7 +112,7 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
   });
 }
 
-/** The next start of the coordinator with this data: the node obeys, or refuses. */
+/** Starts the coordinator's next epoch from this data. Throws if the node rejects it. */
 async function startWith(dataDir: string, world: AgentWorld): Promise<void> {
   const { store } = await openStore({ dataDir, clock: CLOCK });
   const { chain } = await store.load();
@@ -122,7 +123,7 @@ async function startWith(dataDir: string, world: AgentWorld): Promise<void> {
 }
 
 describe("davit restore", () => {
-  test("puts a backup into a new directory, and a node that has obeyed later starts obeys the coordinator", async () => {
+  test("a backup is restored into a new directory, and a node that has accepted later epochs accepts the restored coordinator", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
@@ -135,7 +136,7 @@ describe("davit restore", () => {
     expect(world.made).toBe(1);
   });
 
-  test("makes nodes accept the present data after a snapshot, though the coordinator has started several times since", async () => {
+  test("a restore without a backup makes nodes accept data from a disk snapshot, even after several coordinator starts from it", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = folder();
     await writeData(dataDir, chainTo(6, "b", chainTo(2)));
@@ -145,14 +146,14 @@ describe("davit restore", () => {
     await startWith(dataDir, world);
   });
 
-  test("refuses while a coordinator drives the nodes, unless it is told so", async () => {
+  test("a restore is refused while another coordinator is connected to the nodes, unless it is forced", async () => {
     const world = await agentWith(keys).start();
     const opening = new CoordinatorSide(keys, chainTo(3), world.clock).connect(world).opening;
     await opening;
     await world.clock.advance(10);
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
-    // time goes by only while the restorer waits for the lease to end
+    // Time advances only while the restorer waits for the lease to expire.
     const clock = {
       nowMs: () => world.clock.nowMs(),
       bootMs: () => world.clock.bootMs(),
@@ -170,7 +171,7 @@ describe("davit restore", () => {
     await startWith(dataDir, world);
   });
 
-  test("does not replace newer data unasked, keeps it when told to, and knows a backup that it has restored", async () => {
+  test("a restore replaces newer data only when forced, keeps the replaced files, and recognises a backup that is already restored", async () => {
     const dataDir = folder();
     await writeData(dataDir, chainTo(3));
     const backup = await backupOf(chainTo(2));
@@ -186,14 +187,14 @@ describe("davit restore", () => {
     });
   });
 
-  test("leaves everything as it was if the user does not agree", async () => {
+  test("a discarded restore leaves no data directory behind", async () => {
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
     await (await restorerFor(undefined).prepare({ dataDir, backup, force: false })).discard();
     expect(existsSync(dataDir)).toBe(false);
   });
 
-  test("finishes in a second run what was interrupted while the files were put in place", async () => {
+  test("a second run finishes a restore that was interrupted while it moved the files into place", async () => {
     const backup = await backupOf(chainTo(2));
     for (const left of [[], ["secret.key"], ["restoring/davit.db"], ["secret.key", "restoring/davit.db"]]) {
       const world = await nodeAfter(chainTo(3));
@@ -206,7 +207,7 @@ describe("davit restore", () => {
     }
   });
 
-  test("says what is wrong with a database that is damaged or from a newer davit, and changes nothing", async () => {
+  test("a restore reports a database that is damaged or from a newer davit, and changes nothing", async () => {
     const backup = await backupOf(chainTo(1));
     const bytes = backup.files.get("davit.db") ?? new Uint8Array();
     const newer = join(folder(), "davit.db");
@@ -220,14 +221,14 @@ describe("davit restore", () => {
       const files = new Map([...backup.files, ["davit.db", content] as const]);
       const refused = refusal(restorerFor(undefined).prepare({ dataDir, backup: { ...backup, files }, force: false }));
       expect(await refused).toMatchObject({ code: "storage_failed", message: expect.stringContaining(problem) });
-      // the database's worker may still be ending: at most an empty folder is left
+      // The database worker may still be shutting down, so an empty folder may remain.
       const left = existsSync(dataDir) ? readdirSync(dataDir, { recursive: true }) : [];
       expect(left.filter((name) => name !== "restoring")).toEqual([]);
     }
   });
 });
 
-test("a stranger learns nothing of what a node has", async () => {
+test("an agent refuses to send its stored documents to a client with a token from another issuer", async () => {
   const world = await nodeAfter(chainTo(1));
   const stranger = { ...keys, issuer: (await createKeys()).issuer };
   const side = new CoordinatorSide(stranger, chainTo(1), world.clock);

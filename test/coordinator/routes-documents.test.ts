@@ -1,4 +1,4 @@
-// The routes as they follow commits: the same as made from nothing, and untouched where nothing changed.
+// Tests incremental updates of the routes: they equal a full rebuild, and unchanged sections are reused.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -12,8 +12,8 @@ import { template, WorldModel } from "../fakes/world-model.ts";
 
 const hasher = createHasher();
 
-describe("following commits", () => {
-  test("gives what the state gives from nothing, through deploys, losses, removals and returns", () => {
+describe("incremental updates of the routes", () => {
+  test("incrementally updated routes equal a full rebuild after deployments, node losses, removals and returns", () => {
     const world = new WorldModel();
     const documents = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
     let before = copyState(world.state);
@@ -43,7 +43,7 @@ describe("following commits", () => {
     expect(Object.keys(documents.sections(world.state).sections).sort()).toEqual(["mesh", "service/web"]);
   });
 
-  test("makes no section anew that nothing touched, and says that nothing changed", () => {
+  test("an irrelevant change keeps the routes version, and a relevant one rebuilds only the affected section", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());

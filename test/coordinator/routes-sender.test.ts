@@ -1,4 +1,4 @@
-// Which routes a node is sent, by what its agent says that it has.
+// Tests which routes a node is sent, depending on the version that its agent reports.
 
 import { expect, test } from "vitest";
 import type { Routes } from "../../src/core/model/routes.ts";
@@ -9,7 +9,7 @@ function network(name: string): Routes["sections"] {
   return { [`network/${name}`]: { hash: name, content: { kind: "network", name, internal: false } } };
 }
 
-test("an agent that got something newer from a connection before this one is sent everything again", () => {
+test("an agent that reports newer routes from an earlier connection is sent the full routes again", () => {
   const sent: RoutesFrame[] = [];
   const now = { revision: 5, version: 1, sections: network("old") };
   const sender = new RoutesSender(

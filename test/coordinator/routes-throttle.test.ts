@@ -1,10 +1,11 @@
-// Who is sent routes when: at once while it costs nothing, in turns with rests once it costs much.
+// Tests the throttling of routes. They are sent immediately while that is cheap, and in batches with pauses when it is
+// expensive.
 
 import { describe, expect, test } from "vitest";
 import { RoutesThrottle } from "../../src/coordinator/nodes/routes-throttle.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-/** A clock on which work takes time. */
+/** A fake clock that advances when work is done. */
 class WorkClock extends FakeClock {
   #workedMs = 0;
 
@@ -28,8 +29,8 @@ function sessionsOn(clock: WorkClock, count: number, eachMs: number) {
   return { sent, sessions };
 }
 
-describe("routes", () => {
-  test("that cost nothing to send are sent at once, each time", () => {
+describe("the routes throttle", () => {
+  test("routes that are cheap to send are sent immediately every time", () => {
     const clock = new WorkClock();
     const turns = new RoutesThrottle(clock);
     const { sent, sessions } = sessionsOn(clock, 3, 1);
@@ -38,7 +39,7 @@ describe("routes", () => {
     expect(sent).toEqual([0, 1, 2, 0]);
   });
 
-  test("for many nodes are sent some at a time, then rest as long as that took, and whoever asked meanwhile is sent them once", async () => {
+  test("expensive routes are sent in batches followed by an equally long pause, and repeated requests during the pause are merged", async () => {
     const clock = new WorkClock();
     const turns = new RoutesThrottle(clock);
     const { sent, sessions } = sessionsOn(clock, 6, 5);

@@ -1,4 +1,5 @@
-// Which data directories a coordinator starts in: key and database belong together, and a part of a cluster is never made into a new one.
+// Tests which data directories a coordinator accepts. The secret key and the database belong together, and a directory
+// with only one of them never becomes a new cluster.
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +7,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { checkDataDir, keepSecretKey, loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
 
-/** Each asked for gives another key. */
+/** Returns a fake random source that produces a different key on each call. */
 function randomOf(): Parameters<typeof loadSecretKey>[1] {
   let next = 0;
   return { bytes: (length) => new Uint8Array(length).fill(++next), fraction: () => 0 };
@@ -19,7 +20,7 @@ function dataDir(...files: readonly string[]): string {
   return folder;
 }
 
-test("a first start makes a key, for its owner only, and gives it its name once the cluster is stored", () => {
+test("a coordinator's first start creates a key with mode 0600, and names it secret.key only after the cluster is stored", () => {
   const folder = dataDir();
   checkDataDir(folder);
   const key = loadSecretKey(folder, randomOf(), false);
@@ -30,7 +31,7 @@ test("a first start makes a key, for its owner only, and gives it its name once 
   expect(loadSecretKey(folder, randomOf(), true)).toEqual(key);
 });
 
-test("a first start that was cut off before its cluster was stored can be repeated", () => {
+test("a coordinator's first start can be repeated if it was interrupted before the cluster was stored", () => {
   const folder = dataDir("davit.db");
   const random = randomOf();
   loadSecretKey(folder, random, false);
@@ -38,7 +39,7 @@ test("a first start that was cut off before its cluster was stored can be repeat
   expect(loadSecretKey(folder, random, false)).toEqual(new Uint8Array(32).fill(2));
 });
 
-test("a first start that was cut off after its cluster was stored goes on with the same key", () => {
+test("a coordinator's first start that was interrupted after the cluster was stored continues with the same key", () => {
   const folder = dataDir("davit.db");
   const random = randomOf();
   const key = loadSecretKey(folder, random, false);
@@ -47,19 +48,19 @@ test("a first start that was cut off after its cluster was stored goes on with t
   expect(loadSecretKey(folder, random, true)).toEqual(key);
 });
 
-test("a key without its database is refused, and nothing is made beside it", () => {
+test("a data directory with a secret key but no database is rejected, and no database is created", () => {
   const folder = dataDir("secret.key");
   expect(() => checkDataDir(folder)).toThrow("davit.db is missing");
   expect(existsSync(join(folder, "davit.db"))).toBe(false);
 });
 
-test("a key beside an empty database is refused, naming the write-ahead log", () => {
+test("a secret key next to an empty database is rejected with an error that mentions the write-ahead log", () => {
   const folder = dataDir("secret.key", "davit.db");
   expect(() => loadSecretKey(folder, randomOf(), false)).toThrow("davit.db-wal");
   expect(new Uint8Array(readFileSync(join(folder, "secret.key")))).toEqual(new Uint8Array(32).fill(9));
 });
 
-test("a database without its key is refused, and no other key is made", () => {
+test("a database without its secret key is rejected, and no new key is created", () => {
   const folder = dataDir("davit.db");
   expect(() => loadSecretKey(folder, randomOf(), true)).toThrow("secret.key is missing");
   expect(existsSync(join(folder, "secret.key.new"))).toBe(false);

@@ -1,4 +1,5 @@
-// A service whose tasks are all on one node gets its spread back once other nodes have had room for five minutes.
+// Tests automatic rebalancing: a service whose tasks are all on one node is spread again after other nodes have had
+// capacity for five minutes.
 
 import { describe, expect, test } from "vitest";
 import type { DavitEvent } from "../../src/core/model/records.ts";
@@ -22,7 +23,7 @@ class Story {
   readonly #queue: CommitQueue;
   #loop: SpreadLoop;
 
-  /** `web` has all its tasks on n1, as after a time in which the other nodes were away. */
+  /** Places all tasks of `web` on n1, as after an outage of the other nodes. */
   constructor(from: TaskTemplate = template(), replicas = 4, parallelism = 1) {
     this.world = nodes(3);
     for (const name of ["n2", "n3"]) this.world.availability(nodeId(name), "pause");
@@ -55,7 +56,10 @@ class Story {
     for (const name of ["n2", "n3"]) this.world.availability(nodeId(name), "active");
   }
 
-  /** The most tasks of the service that were on their way at once, and the fewest healthy ones. */
+  /**
+   * Advances time. Returns the highest number of tasks that were not yet healthy at once, and the lowest number of
+   * healthy tasks.
+   */
   async pass(ms: number): Promise<{ most: number; fewest: number }> {
     const seen = { most: 0, fewest: Number.POSITIVE_INFINITY };
     for (let atMs = 0; atMs < ms; atMs += 10_000) {
@@ -70,7 +74,7 @@ class Story {
     return seen;
   }
 
-  /** Another coordinator on the same data. */
+  /** Simulates a coordinator restart with the same data. */
   restart(): void {
     this.#loop.stop();
     this.#loop = this.#start();
@@ -82,7 +86,7 @@ class Story {
 }
 
 describe("a service whose tasks are all on one node", () => {
-  test("is spread after others have had room for five minutes, one task at a time, the new one first", async () => {
+  test("a service on one node is spread after other nodes have had capacity for five minutes, one task at a time, start-first", async () => {
     const story = new Story(template(), 4, 0);
     await story.pass(10 * MINUTE_MS);
     expect(story.places).toEqual(["n1", "n1", "n1", "n1"]);
@@ -98,7 +102,7 @@ describe("a service whose tasks are all on one node", () => {
     expectRest(story.world);
   });
 
-  test("begins its five minutes anew with the coordinator", async () => {
+  test("a coordinator restart resets the five-minute wait before a service is spread", async () => {
     const story = new Story();
     story.othersReturn();
     await story.pass(4 * MINUTE_MS);
@@ -110,7 +114,7 @@ describe("a service whose tasks are all on one node", () => {
     expectRest(story.world);
   });
 
-  test("is tried three times, with longer waits, when its tasks do not work elsewhere, and keeps what works", async () => {
+  test("spreading a service whose tasks fail on other nodes is tried three times with growing delays, and its healthy tasks keep running", async () => {
     const story = new Story();
     story.othersReturn();
     story.world.broken.add("web:v1");
@@ -121,7 +125,7 @@ describe("a service whose tasks are all on one node", () => {
     expectRest(story.world);
   });
 
-  test("stays while a node is being drained", async () => {
+  test("a service is not spread while a node is draining", async () => {
     const story = new Story();
     story.world.deploy("other", replicated(1), placing({ constraints: [on("n1")] }));
     story.world.run(5_000);
@@ -138,7 +142,7 @@ describe("a service whose tasks are all on one node", () => {
     expect(new Set(story.places)).toEqual(new Set(["n1", "n3"]));
   });
 
-  test("stays where its data is, where it writes to a volume, and where its file says so", async () => {
+  test("a service is not spread if it writes to a volume or sets rebalance to false", async () => {
     const data = template();
     const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as never;
     const writer = new Story({ ...data, container: { ...data.container, mounts } });
@@ -156,7 +160,7 @@ describe("a service whose tasks are all on one node", () => {
     }
   });
 
-  test("stays when a task that follows it has data on the node", async () => {
+  test("a service is not spread if a co-located service has data on the node", async () => {
     const story = new Story();
     const data = placing({ with: "web" });
     const mounts = [{ kind: "volume", volume: "cache", target: "/data", readOnly: false }] as never;

@@ -1,4 +1,4 @@
-// When nodes get a copy of the state: soon after a change, not too often, and once more at the end.
+// Tests when state backups are sent to nodes: soon after a change, at a limited rate, and a last time at shutdown.
 
 import { describe, expect, test } from "vitest";
 import { COPY_EVERY_MS, StateCopies } from "../../src/coordinator/state-copies.ts";
@@ -52,14 +52,14 @@ class Sending {
     this.#listener([change], ++this.revision);
   }
 
-  /** What was sent since the last call. */
+  /** Returns the backups that were sent since the last call. */
   take(): readonly string[] {
     return this.sent.splice(0);
   }
 }
 
-describe("copies of the state", () => {
-  test("go to every node after the start, then only after changes, and at most every two minutes", async () => {
+describe("state backups", () => {
+  test("state backups are sent to every node at startup, then only after changes and at most every two minutes", async () => {
     const sending = new Sending();
     await sending.clock.advance(20_000);
     expect(sending.take()).toEqual(["n1 1", "n2 1"]);
@@ -75,7 +75,7 @@ describe("copies of the state", () => {
     expect(sending.take()).toHaveLength(4);
   });
 
-  test("are not sent for what nodes report", async () => {
+  test("status reports from nodes do not trigger a state backup", async () => {
     const sending = new Sending();
     await sending.clock.advance(20_000);
     sending.take();
@@ -84,7 +84,7 @@ describe("copies of the state", () => {
     expect(sending.take()).toEqual([]);
   });
 
-  test("reach a node that connects later, and a full disk is told and tried again", async () => {
+  test("a state backup reaches a node that connects later, and a node's full disk is reported and retried", async () => {
     const sending = new Sending();
     const all = sending.connected;
     sending.connected = all.slice(0, 1);
@@ -99,7 +99,7 @@ describe("copies of the state", () => {
     expect(sending.copies.list()[0]).toEqual({ node: "n1", at: "2026-01-31T00:00:00Z", sizeBytes: 10 });
   });
 
-  test("have the last changes when the coordinator stops, which waits only some seconds for a node", async () => {
+  test("a coordinator that stops sends a final state backup with the latest changes", async () => {
     const sending = new Sending();
     await sending.clock.advance(20_000);
     sending.take();

@@ -1,4 +1,4 @@
-// The planner that looks only at what changed decides what one that looks at everything decides, whatever happens.
+// Tests that incremental planning, which skips up-to-date services, always produces the same plan as full planning.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -13,7 +13,7 @@ import { template, WorldModel } from "../fakes/world-model.ts";
 
 const nextTick = createCalendar();
 
-/** Plans a model's world both ways, and expects the same of both. */
+/** Plans a model's world both fully and incrementally, and expects the same result. */
 class Twice {
   readonly #model: WorldModel;
   readonly #upToDate: UpToDateServices;
@@ -26,7 +26,7 @@ class Twice {
     this.#before = copyState(model.state);
   }
 
-  /** How many services the second one skipped. */
+  /** Compares the two plans and returns the number of services that the incremental one skipped. */
   look(): number {
     const { state, nowMs } = this.#model;
     this.#upToDate.follow(difference(this.#before, state));
@@ -34,7 +34,7 @@ class Twice {
     const progress = JSON.stringify([...this.#model.progress]);
     if (progress !== this.#progress) this.#upToDate.recheckClusterWide();
     this.#progress = progress;
-    // a presence that changed is another map
+    // A change of presence is detected by the identity of the map.
     const world: World = { ...this.#model.world(), presence: new Map(this.#model.presence) };
     const isSettled = this.#upToDate.of(world, nowMs);
     const skipped = [...state.service.keys()].filter(isSettled).length;
@@ -48,8 +48,8 @@ class Twice {
   }
 }
 
-describe("a plan of what changed", () => {
-  test("has the steps of a plan of everything, and wakes at the same time", () => {
+describe("incremental planning", () => {
+  test("an incremental plan has the same steps and wake-up time as a full plan", () => {
     let skipped = 0;
     fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 30, size: "max" }), (events) => {
@@ -65,7 +65,7 @@ describe("a plan of what changed", () => {
     expect(skipped).toBeGreaterThan(100);
   });
 
-  test("does not look at a service again of which nothing changed, and looks at one whose node fell silent", () => {
+  test("incremental planning skips unchanged services and rechecks those whose node became silent", () => {
     const model = new WorldModel();
     const [one] = ["n1", "n2"].map((name) => model.node(name));
     model.deploy("web", { kind: "replicated", replicas: 2 }, template());
@@ -85,7 +85,7 @@ describe("a plan of what changed", () => {
     expect(twice.look()).toBe(0);
   });
 
-  test("looks at some services each time that were left alone for half a minute, the oldest first, and says of which nothing new may be found", () => {
+  test("services skipped for 30 seconds are rechecked in batches, oldest first, and those expected to need no steps are returned", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     const rest = { wakeAtMs: undefined, nodes: new Set<NodeId>() };
     const one = (name: string, isByItself = true): Settled => ({ ...rest, id: asId(name), isByItself });
@@ -97,7 +97,7 @@ describe("a plan of what changed", () => {
     settled.add([one("a"), { ...one("due"), wakeAtMs: 0 }], 2_000);
     expect(settled.hasOldOnes(29_999)).toBe(false);
     expect(settled.recheckOldest(0, 29_999)).toEqual([]);
-    // what hangs on others may well have something to do
+    // A service that depends on others may need steps, so it is not returned.
     expect(settled.hasOldOnes(30_000)).toBe(true);
     expect(settled.recheckOldest(0, 30_000)).toEqual([]);
     const rechecked = settled.recheckOldest(0, 31_000);
@@ -106,11 +106,11 @@ describe("a plan of what changed", () => {
     expect(["a", "b", "c0", "c24"].map(isSettled)).toEqual([true, false, false, true]);
     expect(settled.recheckOldest(0, 31_000)).toHaveLength(5);
     expect(settled.hasOldOnes(31_000)).toBe(false);
-    // whose time has come has something to do
+    // A service whose wake-up time has passed needs steps, so it is not returned.
     expect(settled.recheckOldest(0, 32_000)).toEqual(["a"]);
   });
 
-  test("looks at everything after news of a task that it does not know", () => {
+  test("incremental planning rechecks all services after a status update for an unknown task", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     settled.add([{ wakeAtMs: undefined, nodes: new Set(), id: asId("a"), isByItself: true }], 0);
     const status = {
@@ -125,7 +125,7 @@ describe("a plan of what changed", () => {
     expect(settled.of(new WorldModel().world(), 0)("a")).toBe(false);
   });
 
-  test("looks at every task of a service that was removed", () => {
+  test("incremental planning still handles the tasks of a removed service", () => {
     const model = new WorldModel();
     model.node("n1");
     model.deploy("web", { kind: "replicated", replicas: 1 }, template());

@@ -1,4 +1,5 @@
-// Measuring usage: how often nodes are asked, what becomes of restarts and faulty nodes, and how the history outlives the coordinator.
+// Tests usage measurement: how often nodes are polled, how restarts and faulty nodes are handled, and how the history
+// survives a coordinator restart.
 
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,13 +18,13 @@ import { historyInMemory, steadyReading } from "../fakes/model-usage.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
-/** Two nodes, each with a task of "web". */
+/** A cluster of two nodes, each with one task of "web". */
 class Measured {
   readonly model = new WorldModel();
   readonly clock = new FakeClock();
   readonly warnings: string[] = [];
   asked = 0;
-  /** What n2 answers instead of its true reading. */
+  /** Replaces the reading that n2 returns. */
   answer: (reading: UsageReading) => unknown = (reading) => reading;
 
   constructor() {
@@ -45,7 +46,7 @@ class Measured {
       },
     });
     meter.start();
-    // it has read its file
+    // Waits until the meter has loaded its history file.
     await meter.history("web", 60);
     return meter;
   }
@@ -68,7 +69,7 @@ function dataDir(): string {
   return folder;
 }
 
-test("a node is asked once a minute while nobody watches, and many callers share one measurement", async () => {
+test("a node's usage is polled once a minute when there are no clients, and concurrent callers share one measurement", async () => {
   const cluster = new Measured();
   const meter = await cluster.start();
   await cluster.clock.advance(605_000);
@@ -85,15 +86,18 @@ test.each([
   ["is too old", () => Promise.reject(new DavitError("not_found", "404")), "run davit upgrade"],
   ["hangs", () => new Promise(() => undefined), "did not answer within 4 s"],
   ["sends nonsense", () => "<html>", "cannot read"],
-])("a node whose agent %s is named, and the others are measured", async (_, answer, reason) => {
-  const cluster = new Measured();
-  cluster.answer = answer;
-  const usage = await cluster.present(await cluster.start());
-  expect(usage.missing).toEqual([{ node: "n2", reason: expect.stringContaining(reason) }]);
-  expect(usage).toMatchObject({ nodes: [{ name: "n1", cpuCores: 0.5 }], services: [{ cpuCores: 0.05 }] });
-});
+])(
+  "a node whose agent %s is reported as missing, and the other nodes are still measured",
+  async (_, answer, reason) => {
+    const cluster = new Measured();
+    cluster.answer = answer;
+    const usage = await cluster.present(await cluster.start());
+    expect(usage.missing).toEqual([{ node: "n2", reason: expect.stringContaining(reason) }]);
+    expect(usage).toMatchObject({ nodes: [{ name: "n1", cpuCores: 0.5 }], services: [{ cpuCores: 0.05 }] });
+  },
+);
 
-test("a new container counts from zero, a counter that fell gives no rate, and a rebooted host is measured anew", async () => {
+test("a new container's usage counts from zero, a decreased counter gives no rate, and a rebooted host is measured again", async () => {
   const cluster = new Measured();
   const meter = await cluster.start();
   await cluster.present(meter);
@@ -105,7 +109,7 @@ test("a new container counts from zero, a counter that fell gives no rate, and a
   expect((await cluster.present(meter)).tasks[1]?.cpuCores).toBe(0.05);
 });
 
-test("whatever a node sends as counters, figures are numbers and the tasks of other nodes keep theirs", async () => {
+test("malformed counters from a node never produce non-numeric usage or affect the tasks of other nodes", async () => {
   const cluster = new Measured();
   const meter = await cluster.start();
   await fc.assert(
@@ -119,7 +123,7 @@ test("whatever a node sends as counters, figures are numbers and the tasks of ot
   );
 });
 
-test("silent nodes leave a gap in the history, and a service without tasks has zeros", async () => {
+test("silent nodes leave a gap in the usage history, and a service without tasks records zeros", async () => {
   const cluster = new Measured();
   cluster.model.deploy("off", { kind: "replicated", replicas: 0 }, template());
   const meter = await cluster.start();
@@ -132,7 +136,7 @@ test("silent nodes leave a gap in the history, and a service without tasks has z
   expect((await meter.history("off", 180)).cpuCores).toEqual([0, 0, 0]);
 });
 
-test("a crash of the coordinator loses less than five minutes of the history", async () => {
+test("a coordinator crash loses less than five minutes of the usage history", async () => {
   const [cluster, file] = [new Measured(), historyInMemory()];
   await cluster.start(file);
   await cluster.clock.advance(605_000);
@@ -140,7 +144,7 @@ test("a crash of the coordinator loses less than five minutes of the history", a
   expect(cpuCores).toEqual([0.1, 0.1, null, null, null, null]);
 });
 
-test("the history is read from its file after a restart, and starts empty with a warning if that is damaged", async () => {
+test("the usage history is loaded after a restart, and starts empty with a warning if its file is damaged", async () => {
   const [cluster, folder] = [new Measured(), dataDir()];
   const first = await cluster.start(historyFileIn(folder));
   await cluster.clock.advance(62_000);
@@ -157,7 +161,7 @@ test("the history is read from its file after a restart, and starts empty with a
   }
 });
 
-test("a history that cannot be saved stays in memory, and the log says so", async () => {
+test("a usage history that cannot be saved stays in memory, and a warning is logged", async () => {
   const cluster = new Measured();
   const meter = await cluster.start(historyFileIn(join(dataDir(), "gone")));
   await cluster.clock.advance(62_000);

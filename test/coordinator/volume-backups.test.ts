@@ -1,4 +1,4 @@
-// A restore arrives, and a backup is made, whatever fails on the way, and however often the coordinator starts anew.
+// Tests that volume backups and restores finish, however often the coordinator is killed and restarted.
 
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
@@ -14,7 +14,7 @@ import { commandContext } from "../fakes/command-context.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-/** What happens at the next call of a node: it works, or works without anybody hearing of it. */
+/** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
 type Fate = "works" | "dies";
 
 const KEY = new Uint8Array(randomBytes(32));
@@ -63,7 +63,7 @@ class Story {
     return part;
   }
 
-  /** Runs until nothing is to be done any more; false if that never comes. */
+  /** Runs until no backup or restore is pending. Returns false if that does not happen. */
   async run(): Promise<boolean> {
     for (let turn = 0; turn < 30; turn++) {
       await this.clock.advance(70_000);
@@ -74,12 +74,12 @@ class Story {
   }
 }
 
-test("a repository has the second format only if every node can read it", () => {
+test("a restic repository uses format 2 only if every node can read it", () => {
   expect(repositoryFormat(["0.14.0", "0.16.4-1", "1.0"])).toBe(2);
   for (const other of ["0.12.1", "", "(none)"]) expect(repositoryFormat(["0.14.0", other])).toBe(1);
 });
 
-test("a killed coordinator does again what it was at, with the same password, and never twice what is done", async () => {
+test("a killed coordinator repeats the interrupted backup or restore with the same password, and never repeats a finished one", async () => {
   const fates = fc.array(fc.constantFrom<Fate>("works", "dies"), { maxLength: 6 });
   await fc.assert(
     fc.asyncProperty(fates, async (given) => {

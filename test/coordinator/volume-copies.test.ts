@@ -1,5 +1,5 @@
-// A second copy is whole at any time, whatever fails on the way and however often the coordinator starts anew; and services start from it when
-// the node with the data is lost, and only then.
+// Tests volume replicas. A replica is always consistent, despite failures and coordinator restarts. Services start from
+// it only when the node with the data is lost.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -16,13 +16,15 @@ import { Shop } from "../core/commands/shop-with-data.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-/** What happens at the next call of a node: it works, fails, or works without anybody hearing of it. */
+/**
+ * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.
+ */
 type Fate = "works" | "fails" | "dies";
 
-/** The hosts of a cluster, with data that has a number for each state that it was in. */
+/** Fake hosts of a cluster. A version number represents each state of the data. */
 class Hosts {
   version = 1;
-  /** Whether the service writes all the time. */
+  /** Whether the service writes continuously. */
   isBusy = true;
   isPaused = false;
   growing: { version: number; isMixed: boolean } | undefined;
@@ -38,7 +40,7 @@ class Hosts {
       follow: async () => {
         const before = this.version;
         const hasChanged = (this.growing?.version ?? this.copy) !== before || this.growing?.isMixed === true;
-        // what changes while it is read is of several moments
+        // Data that changes while it is read gives an inconsistent mix of versions.
         if (this.isBusy && !this.isPaused) this.version++;
         if (hasChanged) this.growing = { version: before, isMixed: this.version !== before };
         await this.#call("follow");
@@ -88,7 +90,7 @@ class Story {
     if (fate === "fails") throw new Error("no answer");
     if (fate === "works") return;
     this.#part.stop();
-    // the system lets containers go on
+    // The host unpauses the containers.
     this.hosts.isPaused = false;
     this.#part = this.#start();
     await new Promise(() => undefined);
@@ -117,7 +119,7 @@ class Story {
   }
 }
 
-test("a copy becomes complete after any failures, shows one moment, and is renewed", async () => {
+test("a volume replica is completed despite failures and restarts, is consistent, and stays up to date", async () => {
   const fates = fc.array(fc.constantFrom<Fate>("works", "works", "fails", "dies"), { maxLength: 14 });
   await fc.assert(
     fc.asyncProperty(fates, fc.boolean(), async (given, isBusy) => {
@@ -135,7 +137,7 @@ test("a copy becomes complete after any failures, shows one moment, and is renew
   );
 });
 
-test("a volume that moves to the node with its copy changes places with it", async () => {
+test("when a volume moves to the node with its replica, the replica moves to the volume's old node", async () => {
   const story = new Story();
   const { shop } = story;
   await story.wait(30_000);
@@ -152,7 +154,7 @@ test("a volume that moves to the node with its copy changes places with it", asy
   story.stop();
 });
 
-test("a second copy is created, promoted and removed later if the coordinator's disk is full at first", async () => {
+test("creating, promoting and removing a volume replica are each retried after the coordinator's disk was full", async () => {
   const story = new Story([], { promoteMs: 600_000 });
   const { shop, context } = story;
   async function withFullDisk(forMs: number, isUnchanged: () => boolean): Promise<void> {
@@ -179,8 +181,8 @@ test("a second copy is created, promoted and removed later if the coordinator's 
   story.stop();
 });
 
-describe("when the node with the data is lost", () => {
-  test("its service waits; told to promote the copy, it starts there, and the old data is left alone", async () => {
+describe("loss of the node with a volume's data", () => {
+  test("a service whose data is on a lost node waits, starts on the volume replica once that is promoted, and the stale data is kept", async () => {
     const story = new Story();
     const { shop } = story;
     await story.wait(30_000);
@@ -196,7 +198,7 @@ describe("when the node with the data is lost", () => {
     expect([shop.place, shop.pin]).toMatchObject([shop.other, { nodeIds: [shop.other], old: [shop.home] }]);
     shop.world.comeBack(shop.home);
     await story.wait(600_000);
-    // there is no third node, and data that nobody gave up is not replaced by a copy
+    // There is no third node, and a replica never overwrites stale data that the user has not removed.
     expect([shop.place, story.record]).toEqual([shop.other, undefined]);
     shop.run(removeOldCopies("data"));
     shop.world.state.volumeDeletion.clear();
@@ -208,17 +210,20 @@ describe("when the node with the data is lost", () => {
   test.each([
     [600_000, true],
     [1_000, false],
-  ])("a copy that may lack %i ms is used by itself: %s", async (promoteMs, isUsed) => {
-    const story = new Story([], { promoteMs });
-    const { shop } = story;
-    await story.wait(30_000);
-    await story.wait(120_000);
-    shop.world.lose(shop.home);
-    await story.wait(200_000);
-    expect(shop.place).not.toBe(shop.other);
-    await story.wait(200_000);
-    await story.wait(10_000);
-    expect(shop.place === shop.other).toBe(isUsed);
-    story.stop();
-  });
+  ])(
+    "a volume replica with a maximum lag of %i ms is promoted automatically after a node loss: %s",
+    async (promoteMs, isUsed) => {
+      const story = new Story([], { promoteMs });
+      const { shop } = story;
+      await story.wait(30_000);
+      await story.wait(120_000);
+      shop.world.lose(shop.home);
+      await story.wait(200_000);
+      expect(shop.place).not.toBe(shop.other);
+      await story.wait(200_000);
+      await story.wait(10_000);
+      expect(shop.place === shop.other).toBe(isUsed);
+      story.stop();
+    },
+  );
 });

@@ -1,4 +1,5 @@
-// Data of removed volumes is deleted as soon as it can be, and a node that refuses is asked again, not all the time.
+// Tests that the data of removed volumes is deleted as soon as possible, and that failed deletions are retried with
+// backoff.
 
 import { expect, test } from "vitest";
 import { VolumeDeletions } from "../../src/coordinator/nodes/volume-deletions.ts";
@@ -9,7 +10,7 @@ import { WorldModel } from "../fakes/world-model.ts";
 
 const MINUTE_MS = 60_000;
 
-/** n1 and n2 have data of a removed volume; engines answer as `answer` says. */
+/** Starts the controller with data of a removed volume on n1 and n2. `answer` supplies the result of each deletion. */
 function begun(answer: (node: string) => boolean | Error) {
   const clock = new FakeClock();
   const model = new WorldModel();
@@ -30,7 +31,7 @@ function begun(answer: (node: string) => boolean | Error) {
   return { clock, model, tries, events, deletions, tell: context.notify };
 }
 
-test("data is deleted on each node that answers, and on the others when they are back", async () => {
+test("a removed volume's data is deleted on connected nodes immediately, and on lost nodes when they return", async () => {
   const { model, tries, events, deletions, tell } = begun(() => true);
   model.lose(asId("n2"));
   deletions.wake();
@@ -45,7 +46,7 @@ test("data is deleted on each node that answers, and on the others when they are
   expect(model.state.volumeDeletion.size).toBe(0);
 });
 
-test("a node that refuses is asked again ever less often, and its reason is kept", async () => {
+test("a failed deletion of volume data is retried with backoff, and its reason is reported once", async () => {
   let isHeld = true;
   const { clock, model, tries, events, deletions } = begun((node) =>
     node === "n2" && isHeld ? new Error("container backup has it") : false,

@@ -1,4 +1,4 @@
-// Imports, exports, moves and second copies with the real tar, on a disk that fails and with files that change.
+// Tests volume imports, exports, moves and replicas with the real tar, with disk errors and with files that change.
 
 import { spawnSync } from "node:child_process";
 import { afterAll, beforeEach, expect, test } from "vitest";
@@ -23,12 +23,15 @@ afterAll(() => {
   for (const host of [from, to]) host.remove();
 });
 
-/** Runs `script` in place of a program of the first node; `$real` is the program. */
+/** Replaces a program on the first node with `script`, in which `$real` is the original program. */
 function wrap(program: string, script: string): void {
   from.program(program, `#!/bin/bash\nreal=${from.sh(`command -v ${program}`)}\n${script}\n`);
 }
 
-/** Message, zeros and exit codes are those of GNU tar 1.34 and 1.35 under `strace -e inject=read:error=EIO`. */
+/**
+ * Simulates read errors. The message, zero bytes and exit codes match GNU tar 1.34 and 1.35 under `strace -e
+ * inject=read:error=EIO`.
+ */
 function failReads(): void {
   wrap(
     "tar",
@@ -42,7 +45,7 @@ const READ_ERROR = /a\/large: Read error .* Input\/output error/;
 const listOf = (host: LocalNode): string => host.sh(`cd ${DATA}; ${LIST}`);
 
 test.each([false, true])(
-  "a read error fails a move, and the next try sends the file again (last pass: %s)",
+  "a read error fails a volume move, and the next attempt sends the file again (last pass: %s)",
   async (isLast) => {
     failReads();
     await expect(volumes.copy(from.node, to.node, VOLUME, isLast)).rejects.toThrow(READ_ERROR);
@@ -53,7 +56,7 @@ test.each([false, true])(
   },
 );
 
-test("a new move does not trust the files that a failed move has left", async () => {
+test("a new volume move does not trust the files left by a failed move", async () => {
   failReads();
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
   from.sh("rm bin/tar");
@@ -63,10 +66,10 @@ test("a new move does not trust the files that a failed move has left", async ()
   expect(listOf(to)).toBe(listOf(from));
 });
 
-test("a read error fails a second copy, and the next try sends the file again, but only once", async () => {
+test("a read error fails the sync of a volume replica, and the next sync sends the file again, but only once", async () => {
   await copies.follow(from.node, to.node, VOLUME, false);
   await copies.place(to.node, VOLUME, PLACING);
-  // the file is sent under a new name, though it has not changed itself
+  // The file is sent under a new path, although its content has not changed.
   from.sh(`mv ${DATA}/a ${DATA}/b`);
   failReads();
   await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
@@ -77,12 +80,12 @@ test("a read error fails a second copy, and the next try sends the file again, b
   expect(await copies.follow(from.node, to.node, VOLUME, false)).toBe(false);
 });
 
-test("a folder that cannot be listed fails a second copy", async () => {
+test("a folder that cannot be listed fails the sync of a volume replica", async () => {
   wrap("find", `$real "$@"; echo "find: './a': Input/output error" >&2; exit 1`);
   await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
 });
 
-test("a file that vanishes fails only the last pass of a move", async () => {
+test("a file that vanishes fails only the last pass of a volume move", async () => {
   wrap("tar", `rm ${from.root}/${DATA}/brief; exec $real "$@"`);
   from.sh(`touch ${DATA}/brief`);
   await volumes.copy(from.node, to.node, VOLUME, false);
@@ -90,12 +93,12 @@ test("a file that vanishes fails only the last pass of a move", async () => {
   await expect(volumes.copy(from.node, to.node, VOLUME, true)).rejects.toThrow("brief: Cannot stat");
 });
 
-test("a tar that is killed fails a pass", async () => {
+test("a pass of a volume move fails when tar is killed", async () => {
   wrap("tar", `$real "$@"; exit 137`);
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow("Command failed");
 });
 
-test("a read error fails an export, and neither tar nor an import accepts what was written", async () => {
+test("a read error fails a volume export, and both tar and an import reject the partial output", async () => {
   failReads();
   const pieces: Uint8Array[] = [];
   const read = async (): Promise<void> => {
@@ -114,9 +117,12 @@ async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 test.each([
   ["file", "2750"],
   [".", "711"],
-])("an import counts the old files, and an archive of %s gives the folder the mode %s", async (words, mode) => {
-  from.sh(`chmod 2750 ${DATA}`);
-  expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);
-  await volumes.place(from.node, VOLUME, PLACING);
-  expect(from.sh(`stat -c %a ${DATA}; ls ${DATA}`)).toBe(`${mode}\nfile`);
-});
+])(
+  "a volume import counts the old files, and an archive of %s gives the volume's folder the mode %s",
+  async (words, mode) => {
+    from.sh(`chmod 2750 ${DATA}`);
+    expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);
+    await volumes.place(from.node, VOLUME, PLACING);
+    expect(from.sh(`stat -c %a ${DATA}; ls ${DATA}`)).toBe(`${mode}\nfile`);
+  },
+);

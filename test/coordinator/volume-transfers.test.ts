@@ -1,4 +1,4 @@
-// Data arrives whatever fails on the way, and however often the coordinator starts anew.
+// Tests that volume moves finish or end cleanly, despite failures and coordinator restarts.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -10,17 +10,19 @@ import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { Shop } from "../core/commands/shop-with-data.ts";
 
-/** What happens at the next call of a node: it works, fails, or works without anybody hearing of it. */
+/**
+ * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.
+ */
 type Fate = "works" | "fails" | "dies";
 
-/** The coordinator's part, on a cluster whose hosts keep what was copied. */
+/** Runs the coordinator's transfer controller against fake hosts that record what was copied. */
 class Story {
   readonly shop = new Shop();
   readonly clock = new FakeClock();
   readonly done: string[] = [];
-  /** Whether each copy that was put in place was made while no task had the volume. */
+  /** Whether every last pass ran while no task was using the volume. */
   isClean = true;
-  /** How often the service was stopped, and when the last step was tried. */
+  /** How often the service was stopped. `placedAtMs` has the times at which the last step was attempted. */
   stops = 0;
   readonly placedAtMs: number[] = [];
   hasStagedData = false;
@@ -45,7 +47,7 @@ class Story {
       if (fate !== "dies") return;
       this.#part.stop();
       this.#part = this.#start();
-      // nobody waits for this answer any more
+      // The stopped coordinator never receives this result.
       await new Promise(() => undefined);
     };
     const part = new VolumeTransfers(this.context, {
@@ -81,7 +83,7 @@ class Story {
     return this.context.events.map(({ type, message }) => `${type}: ${message}`);
   }
 
-  /** Lets hosts and the planner work until nothing is on its way; false if that never comes. */
+  /** Runs the hosts and the planner until no transfer is pending. Returns false if that does not happen. */
   async run(stepMs = 70_000): Promise<boolean> {
     for (let turn = 0; turn < 60; turn++) {
       await this.clock.advance(stepMs);
@@ -95,7 +97,7 @@ class Story {
   }
 }
 
-test("a move arrives in spite of failures and restarts, or is given up after three failed stops", async () => {
+test("a volume move finishes despite failures and restarts, or is abandoned after three failures", async () => {
   const fates = fc.array(fc.constantFrom<Fate>("works", "fails", "dies"), { maxLength: 8 });
   await fc.assert(
     fc.asyncProperty(fates, async (given) => {
@@ -114,7 +116,7 @@ test("a move arrives in spite of failures and restarts, or is given up after thr
   );
 });
 
-test("a move whose last step keeps failing waits longer each time, gives up after three tries and leaves no data behind", async () => {
+test("a volume move whose last step keeps failing backs off, is abandoned after three attempts, and leaves no staged data", async () => {
   const story = new Story([]);
   const { shop } = story;
   story.failing.place = new Error("the file system is read-only");
@@ -132,7 +134,7 @@ test("a move whose last step keeps failing waits longer each time, gives up afte
   ]);
 });
 
-test("a move ends without stopping the service if other data has appeared on the target while it was copied", async () => {
+test("a volume move ends without stopping the service if other data appears on the target during the copy", async () => {
   const story = new Story([]);
   const { shop } = story;
   story.failing.check = new DavitError("conflict", "the target has other data");
@@ -142,7 +144,7 @@ test("a move ends without stopping the service if other data has appeared on the
   expect(story.events).toEqual(["volume.transfer_ended: move of volume data: the target has other data"]);
 });
 
-test("a move that is cancelled between two tries leaves no data on the target", async () => {
+test("a volume move that is cancelled between two attempts leaves no data on the target", async () => {
   const story = new Story([]);
   const { shop, clock } = story;
   story.failing.copy = new Error("no space left on device");

@@ -1,11 +1,11 @@
-// Which configs a node may read: those of its own tasks, and nothing else.
+// Tests that a node can read only the configs of its own tasks.
 
 import { expect, test } from "vitest";
 import { configOf } from "../../src/coordinator/documents/work-documents.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
-test("a node gets the configs that its tasks mount and those that their volumes begin with, and no others", () => {
+test("a node can read only the configs that its tasks mount and those that initialise their volumes", () => {
   const model = new WorldModel();
   const { state } = model;
   const own = model.node("n1");

@@ -1,4 +1,4 @@
-// Places for backups as users write them.
+// Tests the parsing of backup repository addresses as users write them.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -11,7 +11,7 @@ test.each([
   ["sftp://nas:2222//backups", { kind: "sftp", host: "nas", port: 2222, path: "/backups" }],
   ["s3:https://s3.example:9000/bucket/folder/", { kind: "s3", url: "s3:https://s3.example:9000/bucket/folder" }],
   ["s3:s3.amazonaws.com/bucket", { kind: "s3", url: "s3:s3.amazonaws.com/bucket" }],
-])("%s is a place for backups", (text, place) => {
+])("%s is parsed as a backup repository", (text, place) => {
   expect(parseRepository(text)).toEqual(place);
 });
 
@@ -26,11 +26,11 @@ test.each([
   "sftp://nas:99999//backups",
   "s3:https://",
   "/a\nb",
-])("'%s' is no place for backups", (text) => {
+])("'%s' is rejected as a backup repository", (text) => {
   expect(parseRepository(text)).toBeUndefined();
 });
 
-test("a place never has parts that a shell or restic would take for something else", () => {
+test("a parsed backup repository never has parts that a shell or restic could misinterpret", () => {
   const part = fc.constantFrom(
     "n2",
     "sftp:",

@@ -1,4 +1,5 @@
-// What an agent reports of a task never takes it back; what is over stays over, also by the word of an agent that lost its memory.
+// Tests the merging of task status reports. A report never moves a task backwards, and an ended task stays ended even
+// if the agent has lost its state.
 
 import { expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -9,14 +10,14 @@ function status(changes: Partial<TaskStatus>): TaskStatus {
   return { id: asId("t"), state: "running", stateAtMs: 1, attempt: 1, reason: "", exhausted: false, ...changes };
 }
 
-test("a report of an earlier attempt, or of an earlier state of the same, changes nothing", () => {
+test("a status report of an earlier attempt, or of an earlier state of the same attempt, changes nothing", () => {
   expect(mergeStatus(status({ attempt: 3 }), status({ attempt: 2 }))).toBeUndefined();
   expect(mergeStatus(status({ state: "failed" }), status({ state: "running" }))).toBeUndefined();
   expect(mergeStatus(status({ healthy: true }), status({ healthy: true }))).toBeUndefined();
   expect(mergeStatus(status({ limitsOf: 1 }), status({ limitsOf: 2 }))).toMatchObject({ limitsOf: 2 });
 });
 
-test("an agent that lost its memory ends a failed task with the word that it is shut down", () => {
+test("a failed task stays failed when an agent without its state reports it as shut down", () => {
   const failed = status({ state: "failed", attempt: 3, reason: "exit code 1" });
   const over = { ...failed, exhausted: true };
   expect(mergeStatus(failed, status({ state: "shutdown", attempt: 3 }))).toEqual(over);

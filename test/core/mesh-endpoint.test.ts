@@ -1,9 +1,9 @@
-// Endpoints of nodes' meshes as people write them.
+// Tests the parsing of mesh endpoints as users write them.
 
 import { expect, test } from "vitest";
 import { parseMeshEndpoint } from "../../src/core/model/mesh-endpoint.ts";
 
-test("an IPv4 address or a name, with a port or without, is an endpoint", () => {
+test("a mesh endpoint is an IPv4 address or a host name, with an optional port", () => {
   expect(parseMeshEndpoint("203.0.113.7")).toEqual({ host: "203.0.113.7" });
   expect(parseMeshEndpoint("n2.example.com:51821")).toEqual({ host: "n2.example.com", port: 51_821 });
 });
@@ -19,6 +19,6 @@ test.each([
   "host:0",
   "host:70000",
   `${"a".repeat(500)}.com`,
-])("%j is refused with what would do", (text) => {
+])("%j is rejected as an invalid mesh endpoint", (text) => {
   expect(() => parseMeshEndpoint(text)).toThrow(/^invalid endpoint: /);
 });

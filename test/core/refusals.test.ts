@@ -1,4 +1,4 @@
-// Refused requests are combined by who, what and on which subject, in a bounded number of entries for each caller.
+// Tests that refused requests are aggregated by actor, action and subject, with a bounded number of entries per actor.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -15,7 +15,7 @@ function refusal(actor: string, action: string, subject: string, atMs: number): 
 }
 
 describe("refused requests", () => {
-  test("repetitions are one entry with their number, the first and the last time", () => {
+  test("repeated refused requests become one entry with a count and the first and last time", () => {
     const known: Refusals = new Map();
     for (const atMs of [5, 7, 9]) addRefusal(known, refusal("ann", "scale", "shop_web", atMs));
     expect(addRefusal(known, refusal("ann", "scale", "shop_web", 11))).toMatchObject({
@@ -26,7 +26,7 @@ describe("refused requests", () => {
     expect(addRefusal(known, refusal("bob", "scale", "shop_web", 12))).toMatchObject({ count: 1, firstAtMs: 12 });
   });
 
-  test("none is lost, and a caller has a bounded number of entries whatever subjects it tries", () => {
+  test("every refused request is counted, and the number of entries per actor is bounded however many subjects it tries", () => {
     const requests = fc.array(
       fc.record({ action: fc.constantFrom("scale", "deploy"), subject: fc.integer({ max: 200, min: 0 }) }),
       { maxLength: 400 },

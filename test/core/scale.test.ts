@@ -1,4 +1,5 @@
-// When services fall asleep and are woken: idle for long enough, at rest, heard on every node; and what a user's change makes of it.
+// Tests scale to zero. A service sleeps when it has been idle long enough, is not being updated, and all nodes that are
+// not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
 import { fallAsleep, mayFallAsleep, planScale, wakeUp } from "../../src/core/commands/asleep.ts";
@@ -35,19 +36,19 @@ function serviceOf(state: MutableState): Service {
   return service;
 }
 
-describe("a plan", () => {
-  test("lets a service fall asleep once nobody has called it for as long as it says, and looks again then", () => {
+describe("scale-to-zero planning", () => {
+  test("a service sleeps when it has been idle for its configured time, and the next check is scheduled for that moment", () => {
     const world = worldOf(stateWith());
     expect(planScale(world, () => 1_000, 60_999)).toEqual({ asleep: [], nextMs: 61_000 });
     expect(planScale(world, () => 1_000, 61_000)).toEqual({ asleep: [ID], nextMs: undefined });
   });
 
-  test("lets nobody fall asleep while a node is out of touch, and does not wait for one that is lost", () => {
+  test("no service sleeps while a node is disconnected, but a lost node does not prevent it", () => {
     expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).asleep).toEqual([]);
     expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).asleep).toEqual([ID]);
   });
 
-  test("leaves alone what sleeps, what has no more tasks than it would have asleep, and what is being changed", () => {
+  test("a service is not put to sleep if it already sleeps, is at its minimum replicas, or is being updated", () => {
     expect(mayFallAsleep(stateWith(), serviceOf(stateWith()))).toBe(true);
     expect(mayFallAsleep(stateWith(), serviceOf(stateWith({ asleep: 0 })))).toBe(false);
     expect(mayFallAsleep(stateWith(), serviceOf(stateWith({ mode: { kind: "replicated", replicas: 0 } })))).toBe(false);
@@ -57,8 +58,8 @@ describe("a plan", () => {
   });
 });
 
-describe("a service", () => {
-  test("has its fewest tasks asleep, all of them once woken, and tells both", () => {
+describe("sleeping and waking", () => {
+  test("a sleeping service has its minimum replicas, a woken one has all of them, and both changes emit an event", () => {
     const state = stateWith();
     const asleep = fallAsleep(state, [ID]);
     expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next one");
@@ -72,7 +73,7 @@ describe("a service", () => {
     expect(wakeUp(state, [ID, "gone" as ServiceId], "n1").changes).toEqual([]);
   });
 
-  test("is woken by whoever scales it, also to as many as it had", () => {
+  test("scaling a sleeping service wakes it, even if the number of replicas is unchanged", () => {
     const state = stateWith({ asleep: 0 });
     const { result, events } = scaleService({ ref: "web", replicas: 3 })(state, { nowMs: 5 } as never);
     expect(wantedReplicas(result)).toBe(3);

@@ -1,4 +1,4 @@
-// How the pool is shared out: nodes' own addresses, nodes' subnets, services' addresses.
+// Tests how the address pool is divided into the nodes' mesh addresses, the nodes' subnets and the service addresses.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -15,14 +15,14 @@ import {
 
 const POOL = parseCidr("10.210.0.0/16");
 
-describe("the pool", () => {
-  test("has the nodes' own addresses in its zeroth subnet and the services' in its last eighth", () => {
+describe("address pool", () => {
+  test("the address pool has the nodes' mesh addresses in its first subnet and the service addresses in its last eighth", () => {
     expect(renderCidr(servicePool(POOL))).toBe("10.210.224.0/19");
     expect(meshAddress(POOL, "10.210.3.0/24")).toBe("10.210.0.3");
     expect(nodeNumber(POOL, "10.210.3.0/24")).toBe(3);
   });
 
-  test("gives no node a subnet of the services, and no node a number beyond a byte", () => {
+  test("no node gets a subnet in the service range or a node number above 254", () => {
     for (const text of ["10.210.0.0/16", "10.0.0.0/8", "10.210.0.0/20", "10.210.8.0/21"]) {
       const pool = checkPool(text);
       const taken = new Set<string>();
@@ -37,14 +37,14 @@ describe("the pool", () => {
     }
   });
 
-  test("that is too small or too large is refused with what would do", () => {
+  test("an address pool that is too small or too large is rejected with the allowed sizes", () => {
     expect(() => checkPool("10.210.0.0/22")).toThrow("must be between /8 and /21");
     expect(() => checkPool("10.0.0.0/7")).toThrow("must be between /8 and /21");
   });
 });
 
-describe("services' addresses", () => {
-  test("go round the services' part, after the one given last, and are given once", () => {
+describe("service addresses", () => {
+  test("service addresses are allocated in order after the last one, wrap around, and are never allocated twice", () => {
     const pool = parseCidr("10.210.8.0/21");
     const taken = new Set<string>();
     let last: string | undefined;
@@ -61,7 +61,7 @@ describe("services' addresses", () => {
     expect(nextServiceAddress(pool, taken, "10.210.15.200")).toBe("10.210.15.7");
   });
 
-  test("are never ones that are taken, whatever was last", () => {
+  test("the next service address is always a free one, whichever address was allocated last", () => {
     fc.assert(
       fc.property(
         fc.uniqueArray(fc.integer({ min: 1, max: 254 }), { maxLength: 253 }),

@@ -1,4 +1,4 @@
-// What a node is told of a task whose spec has Swarm's placeholders.
+// Tests how Swarm's template placeholders are expanded in the task assignment that a node receives.
 
 import { describe, expect, test } from "vitest";
 import { taskWork } from "../../src/core/work/work-of.ts";
@@ -25,11 +25,11 @@ describe("placeholders", () => {
     ["{{.Node.Platform.OS}}/{{.Node.Platform.Architecture}}", "linux/x86_64"],
     ["{{.Name}} {{ .Values.x }} {{range .Items}} {{}} {{.Node.Nothing}}", undefined],
     ["{{.constructor}}", undefined],
-  ])("%s is filled in if Swarm knows it, and left alone otherwise", (text, filled) => {
+  ])("in %s, placeholders that Swarm supports are expanded and all others are left unchanged", (text, filled) => {
     expect(fillTemplate(text, VALUES)).toBe(filled ?? text);
   });
 
-  test("stand in the environment, the host name and the node's paths, and nowhere else", () => {
+  test("placeholders are expanded in the environment, the host name and bind mount sources, but not in the command", () => {
     const model = new WorldModel();
     model.node("n1");
     model.deploy("web", { kind: "replicated", replicas: 1 }, template({ image: "web:v1" }));

@@ -1,4 +1,5 @@
-// What the page makes of the coordinator's answers: problems, differences, points of graphs.
+// Tests how the dashboard derives its data from the coordinator's responses: the problem list, specification diffs and
+// graph points.
 
 import { expect, test } from "vitest";
 import type { WatchState } from "../../src/contract/watch.ts";
@@ -8,7 +9,7 @@ import { withPoint } from "../../src/dashboard/model/series.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
-test("the reason of a failure stays during the next attempt, until the task is healthy", async () => {
+test("the dashboard keeps showing a task's failure reason during the next attempt, until the task is healthy", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   backend.model.broken.add("web:v1");
@@ -31,7 +32,7 @@ test("the problems of a coordinator that reports none are unknown, not empty", (
   expect(applied(reported, { revision: 2 }).problems).toEqual(new Map());
 });
 
-test("differences name each changed, removed and added setting", () => {
+test("the diff of two service specifications lists each changed, removed and added setting", () => {
   const before = serviceOf("shop", "web", { env: { A: "1" } });
   expect(differences(before, serviceOf("shop", "web", { image: "web:v2", env: { B: "" } }))).toEqual([
     { path: "container.image", before: "web:v1", after: "web:v2" },
@@ -40,7 +41,7 @@ test("differences name each changed, removed and added setting", () => {
   ]);
 });
 
-test("a graph forgets old points, and those of a clock that was set back", () => {
+test("a dashboard graph drops old points, and points that lie in the future after the clock was set back", () => {
   const points = [0, 50, 200].map((atSeconds) => ({ atSeconds }));
   expect(withPoint(points, { atSeconds: 100 }, 60)).toEqual([{ atSeconds: 50 }, { atSeconds: 100 }]);
 });

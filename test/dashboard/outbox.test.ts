@@ -1,10 +1,10 @@
-// Streams to a page that reads at its own speed.
+// Tests the outbox, which streams items to a dashboard page at the pace at which the page requests them.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Outbox } from "../../src/dashboard/outbox.ts";
 
-test("each item arrives in order or is counted as skipped, in one bounded batch for each request", () => {
+test("the dashboard outbox delivers each item in order or counts it as skipped, with at most one bounded batch per request", () => {
   const large = "x".repeat(1_500_000);
   const property = fc.property(fc.array(fc.constantFrom("more", "small", large), { minLength: 15 }), (steps) => {
     let [pushed, next, allowed] = [0, 0, 1];

@@ -1,4 +1,5 @@
-// The command and its server without a browser: who gets in, and what is passed on.
+// Tests `davit dashboard` and its server without a browser: authentication, and which requests are forwarded to the
+// coordinator.
 
 import { mkdtempSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +23,7 @@ async function logIn(link: string, from?: string): Promise<Login> {
   return { answer, origin, cookie: answer.headers.get("set-cookie")?.split(";")[0] ?? "", key: await answer.text() };
 }
 
-/** The first answer to a message, or the code that the socket closes with. */
+/** Sends a message over a new WebSocket. Resolves with the first reply, or with the close code. */
 function say({ origin, cookie, key }: Login, message: unknown): Promise<unknown> {
   const socket = new WebSocket(`${origin.replace("http", "ws")}/session/socket`, {
     protocols: [key],
@@ -36,7 +37,7 @@ function say({ origin, cookie, key }: Login, message: unknown): Promise<unknown>
   });
 }
 
-test("a link logs in once, and the command prints the next one", async () => {
+test("a dashboard login link works only once, and the command then prints a new one", async () => {
   const { link } = await runDashboard(await serve());
   const first = link();
   expect((await logIn(`${first}0`)).answer.status).toBe(401);
@@ -46,7 +47,7 @@ test("a link logs in once, and the command prints the next one", async () => {
   expect((await logIn(link())).answer.status).toBe(200);
 });
 
-test("the socket needs the cookie, the key, and the dashboard's own origin and host", async () => {
+test("the dashboard's WebSocket requires the session cookie, the session key, and the dashboard's own origin and host", async () => {
   const login = await logIn((await runDashboard(await serve())).link());
   const { origin, cookie, key } = login;
   const statusWith = async (changed: Readonly<Record<string, string>>): Promise<number> =>
@@ -64,7 +65,7 @@ test("the socket needs the cookie, the key, and the dashboard's own origin and h
   });
 });
 
-test("keys and backups are not passed on, and a malformed message closes only its socket", async () => {
+test("the dashboard does not forward requests for the recovery key or backups, and a malformed message closes only its own socket", async () => {
   const login = await logIn((await runDashboard(await serve())).link());
   expect(await say(login, null)).toBe(1008);
   for (const call of [
@@ -77,7 +78,7 @@ test("keys and backups are not passed on, and a malformed message closes only it
   ).toMatchObject({ failure: { code: "not_found" } });
 });
 
-test("the role of the command's token limits the browser", async () => {
+test("a dashboard session is limited to the role of the token that the command uses", async () => {
   const login = await logIn((await runDashboard({ client: await (await serve()).clientOf("viewer") })).link());
   const calls = [
     { kind: "ask", route: "POST /v1/services/{ref}/restart", input: { ref: "web" } },
@@ -87,7 +88,7 @@ test("the role of the command's token limits the browser", async () => {
     expect(await say(login, { id: 1, ...call })).toMatchObject({ failure: { code: "forbidden" } });
 });
 
-test("the page allows no inline code and no framing, and Ctrl-C closes the port", async () => {
+test("the dashboard's content security policy forbids inline code and framing, and Ctrl-C closes its port", async () => {
   const { link, cli, ended } = await runDashboard(await serve());
   const policy = (await fetch(link())).headers.get("content-security-policy");
   expect(policy).toMatch(/^default-src 'none';.*script-src 'self';.*frame-ancestors 'none'$/);
@@ -97,7 +98,7 @@ test("the page allows no inline code and no framing, and Ctrl-C closes the port"
   await expect(fetch(link())).rejects.toThrow(/connect/i);
 });
 
-test("the browser gets the link in a private file, which is gone after the login", async () => {
+test("the dashboard passes the login link to the browser in a private file, which is deleted after the login", async () => {
   const home = mkdtempSync(join(tmpdir(), "davit-home-"));
   const { link, cli } = await runDashboard(
     { ...(await serve()), env: { HOME: home, BROWSER: join(home, "none") } },
@@ -111,7 +112,7 @@ test("the browser gets the link in a private file, which is gone after the login
   expect(readdirSync(home)).toEqual([]);
 });
 
-test("a wrong port, a taken port and a missing coordinator end the command with the reason", async () => {
+test("davit dashboard exits with the reason when the port is invalid or in use, or the coordinator is unreachable", async () => {
   const { client, url, socketPath } = await serve();
   for (const [to, port, reason] of [
     [client, "70000", "is not a port"],

@@ -1,9 +1,9 @@
-// `davit dashboard` in this process, for one test.
+// Runs `davit dashboard` inside the test process for the duration of one test.
 
 import { expect, onTestFinished } from "vitest";
 import { Harness, type HarnessOptions } from "../cli/harness.ts";
 
-/** Only what hangs takes so long, however busy the machine is. */
+/** The timeout is so long that only a hang exceeds it, even on a busy machine. */
 export const PATIENT = { timeout: 30_000 };
 
 export type RunningDashboard = { readonly cli: Harness; readonly link: () => string; readonly ended: Promise<number> };

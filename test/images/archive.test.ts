@@ -1,4 +1,5 @@
-// Archives of images: all forms give the same image, and damaged ones are refused with their cause.
+// Tests reading and writing image archives. All archive formats must give the same image, and damaged archives must be
+// rejected with the cause.
 
 import { tmpdir } from "node:os";
 import { gzipSync, zstdCompressSync } from "node:zlib";
@@ -18,7 +19,7 @@ async function digestsIn(bytes: Uint8Array, pieceBytes?: number) {
   return archive.images.map(manifestDigest);
 }
 
-test("an image has the same digest in every form of archive, in whatever pieces it arrives", async () => {
+test("an image has the same digest in every archive format and for any chunk size", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.integer({ min: 4, max: 2_000 }), { maxLength: 4 }),
@@ -40,7 +41,7 @@ test("an image has the same digest in every form of archive, in whatever pieces 
   );
 });
 
-test("the digest of an image stays what it is, because stored references contain it", async () => {
+test("the digest of a known image never changes, because stored references contain it", async () => {
   expect(await digestsIn(await tarOf(classicFiles("app:1", LAYERS)))).toMatchInlineSnapshot(`
     [
       "sha256:a8826fd439997260b9eb49aee43b30938754e56727ddd44635cf62d74aa21c75",
@@ -48,7 +49,7 @@ test("the digest of an image stays what it is, because stored references contain
   `);
 });
 
-test("an archive that is cut or has a changed byte is refused, or has the right layers", async () => {
+test("a truncated or corrupted image archive is either rejected or still yields the correct layers", async () => {
   const forms = [await tarOf(classicFiles("app:1", LAYERS)), await tarOf(ociFiles("app:1", LAYERS))];
   await fc.assert(
     fc.asyncProperty(fc.constantFrom(...forms), fc.nat(), fc.boolean(), async (form, place, isCut) => {
@@ -66,14 +67,14 @@ test("an archive that is cut or has a changed byte is refused, or has the right 
   );
 });
 
-test("files that are no image are refused with what they lack", async () => {
+test("a file that is not an image archive is rejected with the reason", async () => {
   await expect(digestsIn(new Uint8Array())).rejects.toThrow("contains no image");
   await expect(digestsIn(await tarOf({ "etc/passwd": "root", empty: "" }))).rejects.toThrow("contains no image");
   await expect(digestsIn(Buffer.from("FROM alpine\n".repeat(99)))).rejects.toThrow("not a complete tar archive");
   await expect(digestsIn(await tarOf({ "manifest.json": " ".repeat(5_000_000) }))).rejects.toThrow("4 MiB");
 });
 
-test("a written archive reads as the same image, and leaves out the layers that the engine has", async () => {
+test("a written image archive reads back as the same image, and can omit the layers that Docker already has", async () => {
   const layers = [layerOf("base", 2_000_000), layerOf("app")];
   await using source = await readArchive(pieces(await tarOf(classicFiles("app:1", layers))), tmpdir());
   const image = source.images[0] ?? expect.fail("no image");
@@ -81,7 +82,7 @@ test("a written archive reads as the same image, and leaves out the layers that 
   expect((await whole(writeArchive("app:1", image, source, 1))).length).toBeLessThan(110_000);
 });
 
-test("every service and image name gives a reference that engines accept", () => {
+test("every service name and image name gives a valid image reference", () => {
   const services = fc.stringMatching(/^[a-z0-9][a-z0-9_.-]{0,62}$/).map(builtImageName);
   const images = fc.constantFrom("App.example.org:5000/a/b", "[::1]:5000/a:B", `a:${"t".repeat(128)}`);
   fc.assert(

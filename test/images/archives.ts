@@ -1,4 +1,4 @@
-// Image archives for tests, in the forms that engines write them.
+// Builds image archives for tests, in the formats that Docker and buildx write.
 
 import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
@@ -9,7 +9,7 @@ export type Files = Readonly<Record<string, string | Uint8Array>>;
 export const digestOf = (bytes: string | Uint8Array) => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
 const blobPath = (bytes: string | Uint8Array) => `blobs/${digestOf(bytes).replace(":", "/")}`;
 
-/** Bytes that do not compress, the same for the same seed. */
+/** Returns incompressible bytes that are the same for the same seed. */
 export const layerOf = (seed: string, outputLength = 100_000) =>
   createHash("shake256", { outputLength }).update(seed).digest();
 
@@ -17,7 +17,7 @@ export function configOf(layers: readonly Uint8Array[], architecture = "amd64") 
   return JSON.stringify({ os: "linux", architecture, rootfs: { type: "layers", diff_ids: layers.map(digestOf) } });
 }
 
-/** As Docker up to 24 saves it. */
+/** Returns the files of an archive in the format of Docker 24 and older. */
 export function classicFiles(name: string | undefined, layers: readonly Uint8Array[], architecture?: string): Files {
   const Layers = layers.map((_, at) => `${at}/layer.tar`);
   return {
@@ -27,7 +27,10 @@ export function classicFiles(name: string | undefined, layers: readonly Uint8Arr
   };
 }
 
-/** As buildx writes it: compressed layers, an index in the index, an attestation, and a platform that was not saved. */
+/**
+ * Returns the files of an OCI archive as buildx writes it: compressed layers, a nested index, an attestation, and a
+ * listed platform that was not saved.
+ */
 export function ociFiles(
   name: string,
   layers: readonly Uint8Array[],

@@ -1,4 +1,5 @@
-// The coordinator's files of layers: uploads that break, collide or lie, damage on the disk, and what is deleted when.
+// Tests the coordinator's store of image layers: interrupted, concurrent and mismatching uploads, corruption on disk,
+// and garbage collection.
 
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +18,7 @@ function newStore() {
   return { folder, store: new BlobStore(folder) };
 }
 
-test("an upload that broke off continues after a restart, at its place only", async () => {
+test("an interrupted layer upload resumes after a restart, and only at the offset where it stopped", async () => {
   const { folder, store } = newStore();
   async function* broken() {
     yield LAYER.subarray(0, 400);
@@ -31,14 +32,14 @@ test("an upload that broke off continues after a restart, at its place only", as
   expect(digestOf(await whole(restarted.read(BLOB)))).toBe(digest);
 });
 
-test("other bytes than the digest says, or more, are not stored", async () => {
+test("an uploaded layer with the wrong digest or too many bytes is not stored", async () => {
   const { folder, store } = newStore();
   for (const wrong of [layerOf("other"), Buffer.concat([LAYER, LAYER])])
     await expect(store.receive(BLOB, 0, pieces(wrong, LAYER.length))).rejects.toThrow("size and digest");
   expect(readdirSync(folder)).toEqual([]);
 });
 
-test("of two uploads of one layer at a time, the second is refused", async () => {
+test("a second concurrent upload of the same layer is rejected", async () => {
   const { store } = newStore();
   const first = store.receive(BLOB, 0, pieces(LAYER));
   await expect(store.receive(BLOB, 0, pieces(LAYER))).rejects.toThrow("under way");
@@ -46,13 +47,13 @@ test("of two uploads of one layer at a time, the second is refused", async () =>
   expect(await store.missing([digest], 0)).toEqual([]);
 });
 
-test("a layer that would fill the disk is refused before it is read", async () => {
+test("a layer that would fill the disk is rejected before its bytes are read", async () => {
   await expect(newStore().store.receive({ digest, sizeBytes: 2 ** 52 }, 0, pieces(LAYER))).rejects.toThrow(
     "more free space",
   );
 });
 
-test("a layer that the disk damaged counts as missing once it was read", async () => {
+test("a layer that is corrupted on disk counts as missing after a read detects the damage", async () => {
   const { folder, store } = newStore();
   await store.receive(BLOB, 0, pieces(LAYER));
   writeFileSync(join(folder, digest.slice(7)), "short");
@@ -60,7 +61,7 @@ test("a layer that the disk damaged counts as missing once it was read", async (
   expect(await store.missing([digest], 0)).toEqual([{ digest, offset: 0 }]);
 });
 
-test("a layer stays while an image has it, and for a day after a push counted on it", async () => {
+test("a layer is kept while an image uses it, and for a day after a push relied on it", async () => {
   const { store } = newStore();
   const nowMs = 1_800_000_000_000;
   await store.receive(BLOB, 0, pieces(LAYER));

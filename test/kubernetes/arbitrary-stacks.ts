@@ -1,5 +1,5 @@
-// Stacks that nobody would write: every field there or not, names that Kubernetes does not take, mounts, ports and networks in any
-// combination that the model allows.
+// Generates unusual stacks for property tests: optional fields present or absent, names that Kubernetes rejects, and
+// any combination of mounts, ports and networks that the model allows.
 
 import fc from "fast-check";
 import type { JobSpec } from "../../src/core/model/job.ts";

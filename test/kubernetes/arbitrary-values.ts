@@ -1,4 +1,4 @@
-// Odd values of all kinds, and runtime options made of them: each field there or not.
+// Generates unusual strings, numbers and container runtime options for property tests.
 
 import fc from "fast-check";
 import type { RuntimeOptions } from "../../src/core/model/service-spec.ts";
@@ -34,14 +34,14 @@ export const whole = (min: number, max: number) => fc.integer({ min, max });
 export const ms = fc.oneof(fc.constant(0), whole(1, 900_000));
 export const labels = fc.dictionary(fc.oneof(word, text), text, { maxKeys: 3 });
 export const list = <Item>(item: fc.Arbitrary<Item>) => fc.array(item, { maxLength: 3 });
-/** Every field there or not. */
+/** Generates records in which each field may be absent. */
 const some = <Fields>(fields: {
   [Key in keyof Fields]-?: fc.Arbitrary<Exclude<Fields[Key], undefined>>;
 }): fc.Arbitrary<Fields> => fc.record(fields, { requiredKeys: [] }) as fc.Arbitrary<Fields>;
 
 export const optional = <Value>(value: fc.Arbitrary<Value>) => fc.option(value, { nil: undefined });
 
-/** Without the fields that are undefined. */
+/** Returns a copy without the fields that are undefined. */
 export function defined<Fields extends object>(fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as Fields;
 }

@@ -1,5 +1,5 @@
-// A stack in which every field of the model is set to something that is not what it would be anyway. Its type makes a field that is added
-// to the model, and not here, a fault of the types.
+// Defines a stack in which every field of the model has a non-default value. A field that is added to the model but not
+// here causes a type error.
 
 import type {
   ContainerSpec,

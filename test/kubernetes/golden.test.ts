@@ -1,5 +1,5 @@
-// Compose files as people write them, and the manifests that they come to, kept beside them. `vitest -u` writes the golden files anew;
-// the difference is then to be read as somebody would who is about to apply it.
+// Exports realistic Compose files to Kubernetes manifests and compares them with golden files. `vitest -u` rewrites the
+// golden files; review the diff as if you were about to apply it to a cluster.
 
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { schemaFaults } from "./schemas.ts";
 const FIXTURES = join(import.meta.dirname, "fixtures");
 const names = readdirSync(FIXTURES);
 
-/** What a fixture adds to the command line, a word on each line. */
+/** Returns the fixture's extra command-line arguments, one per line of its `flags` file. */
 function wordsOf(name: string): readonly string[] {
   const path = join(FIXTURES, name, "flags");
   return existsSync(path)
@@ -29,14 +29,14 @@ async function exported(name: string, ...more: string[]): Promise<Harness> {
   return cli;
 }
 
-describe("a Compose file as manifests", () => {
-  test.each(names)("%s becomes what its golden file shows", async (name) => {
+describe("export of Compose files to Kubernetes manifests", () => {
+  test.each(names)("the Kubernetes export of %s matches its golden file", async (name) => {
     const { stdout } = await exported(name);
     await expect(stdout).toMatchFileSnapshot(join(FIXTURES, name, "golden.yaml"));
   });
 
   test.each(names)(
-    "%s becomes manifests that the schemas of Kubernetes know, and its rules beyond them",
+    "the Kubernetes export of %s passes the schemas and the API server's validation rules",
     async (name) => {
       const { stdout } = await exported(name, "--json");
       const { manifests } = JSON.parse(stdout) as Exported;
@@ -45,20 +45,26 @@ describe("a Compose file as manifests", () => {
     },
   );
 
-  test.each(names)("%s has every note on standard error, above the manifests and in the data", async (name) => {
-    const { stdout, stderr } = await exported(name);
-    const { notes } = JSON.parse((await exported(name, "--json")).stdout) as Exported;
-    for (const { at, message } of notes) {
-      expect(stdout).toContain(`# - ${at}: ${message}`);
-      expect(stderr).toContain(`not converted: ${at}: ${message}`);
-    }
-    expect(stdout.split("\n").filter((line) => line.startsWith("# - "))).toHaveLength(notes.length);
-  });
+  test.each(names)(
+    "the Kubernetes export of %s prints every note on stderr, as a comment above the manifests and in the JSON output",
+    async (name) => {
+      const { stdout, stderr } = await exported(name);
+      const { notes } = JSON.parse((await exported(name, "--json")).stdout) as Exported;
+      for (const { at, message } of notes) {
+        expect(stdout).toContain(`# - ${at}: ${message}`);
+        expect(stderr).toContain(`not converted: ${at}: ${message}`);
+      }
+      expect(stdout.split("\n").filter((line) => line.startsWith("# - "))).toHaveLength(notes.length);
+    },
+  );
 
-  test.each(names)("%s printed and read again is the same data, by the rules of YAML 1.1 too", async (name) => {
-    const { manifests } = JSON.parse((await exported(name, "--json")).stdout) as Exported;
-    const documents = (await exported(name)).stdout.split(/^---$/m).slice(1);
-    for (const version of ["1.1", "1.2"] as const)
-      expect(documents.map((text) => parse(text, { version }) as unknown)).toEqual(manifests);
-  });
+  test.each(names)(
+    "the exported YAML of %s parses to the same data as the JSON output, under YAML 1.1 and 1.2",
+    async (name) => {
+      const { manifests } = JSON.parse((await exported(name, "--json")).stdout) as Exported;
+      const documents = (await exported(name)).stdout.split(/^---$/m).slice(1);
+      for (const version of ["1.1", "1.2"] as const)
+        expect(documents.map((text) => parse(text, { version }) as unknown)).toEqual(manifests);
+    },
+  );
 });

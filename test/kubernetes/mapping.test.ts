@@ -1,5 +1,5 @@
-// What the golden files do not show: jobs, what a Compose file cannot say yet, limits of ConfigMaps, and choices of the user that are
-// refused.
+// Tests the parts of the Kubernetes export that the golden files do not cover: jobs, settings that Compose files cannot
+// express yet, ConfigMap size limits, and invalid export options.
 
 import { describe, expect, test } from "vitest";
 import type { JobSpec } from "../../src/core/model/job.ts";
@@ -36,7 +36,7 @@ function found(manifests: readonly Manifest[], title: string): Manifest {
 describe("jobs", () => {
   const restart = { condition: "on-failure", delayMs: 1_000, maxAttempts: 4, windowMs: 0 } as const;
 
-  test("a job has its completions, its concurrency and its attempts", () => {
+  test("a job is exported as a Kubernetes Job with its completions, parallelism and backoff limit", () => {
     const mode = { kind: "replicated-job", completions: 6, concurrency: 2 } as const;
     const { manifests, notes } = exported(stackOf("shop", [service("import", { mode, template: { restart } })]));
     expect(notes).toEqual([]);
@@ -48,7 +48,7 @@ describe("jobs", () => {
     });
   });
 
-  test("a job that may not fail has no second attempt, and one without a maximum very many", () => {
+  test("an exported job gets backoffLimit 0 if it is never restarted, and the largest backoffLimit if its attempts are unlimited", () => {
     const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
     const job = (changes: Partial<typeof restart> | { readonly condition: "none" }) =>
       found(
@@ -68,7 +68,7 @@ describe("jobs", () => {
     });
   });
 
-  test("a job on every node runs once, which is said", () => {
+  test("a global job is exported as a Job that runs once, with a note", () => {
     const { manifests, said } = exported(
       stackOf("shop", [service("sweep", { mode: { kind: "global-job" }, template: { restart } })]),
     );
@@ -90,7 +90,7 @@ describe("schedules", () => {
     );
   };
 
-  test("a job with a schedule is a CronJob in its time zone", () => {
+  test("a scheduled job is exported as a CronJob with its time zone", () => {
     const { manifests, notes } = scheduled("30 4 * * MON-FRI");
     expect(notes).toEqual([]);
     expect(found(manifests, "CronJob backup")["spec"]).toMatchObject({
@@ -106,7 +106,7 @@ describe("schedules", () => {
     });
   });
 
-  test("seconds are left out, and what Kubernetes cannot read is suspended, which is said", () => {
+  test("an exported CronJob drops the schedule's seconds and is suspended if Kubernetes cannot parse the schedule, each with a note", () => {
     const late = scheduled("15 0 3 * * *");
     expect(found(late.manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: "0 3 * * *" });
     expect(late.said).toEqual([
@@ -120,7 +120,7 @@ describe("schedules", () => {
     expect(scheduled("0 3 * JUL WED").notes).toEqual([]);
   });
 
-  test("a job after others runs at once, which is said", () => {
+  test("a job that should run after other jobs is exported as a Job that runs immediately, with a note", () => {
     const spec = { ...service("load", { mode, template: { restart } }), job: { ...asked, after: ["shop_fetch"] } };
     const { manifests, said } = exported(stackOf("shop", [spec]));
     expect(found(manifests, "Job load")["spec"]).toMatchObject({ activeDeadlineSeconds: 91 });
@@ -152,25 +152,31 @@ describe("placement", () => {
     ["<=", "500", { operator: "Lt", values: ["501"] }],
     [">", "500", { operator: "Gt", values: ["500"] }],
     [">=", "500", { operator: "Gt", values: ["499"] }],
-  ] as const)("the operator %s is one of Kubernetes' own", (operator, value, requirement) => {
-    const { manifests, notes } = placed({ constraints: [{ attribute: "node.labels.size", operator, value }] });
-    expect(notes).toEqual([]);
-    expect(JSON.stringify(podOf(manifests)["affinity"])).toContain(JSON.stringify([{ key: "size", ...requirement }]));
-  });
+  ] as const)(
+    "the constraint operator %s is exported as a Kubernetes node affinity operator",
+    (operator, value, requirement) => {
+      const { manifests, notes } = placed({ constraints: [{ attribute: "node.labels.size", operator, value }] });
+      expect(notes).toEqual([]);
+      expect(JSON.stringify(podOf(manifests)["affinity"])).toContain(JSON.stringify([{ key: "size", ...requirement }]));
+    },
+  );
 
   test.each([
     ["==", "web-*"],
     [">", "1.5"],
     ["in", "a b, c"],
-  ] as const)("a value that labels do not hold or compare, %s %s, is said", (operator, value) => {
-    const { manifests, said } = placed({ constraints: [{ attribute: "node.labels.size", operator, value }] });
-    expect(podOf(manifests)["affinity"]).toBeUndefined();
-    expect(said).toEqual([
-      `web: deploy.placement.constraints: 'node.labels.size ${operator} ${value}' cannot be checked in Kubernetes`,
-    ]);
-  });
+  ] as const)(
+    "the constraint %s %s, which Kubernetes labels cannot express, is left out of the export with a note",
+    (operator, value) => {
+      const { manifests, said } = placed({ constraints: [{ attribute: "node.labels.size", operator, value }] });
+      expect(podOf(manifests)["affinity"]).toBeUndefined();
+      expect(said).toEqual([
+        `web: deploy.placement.constraints: 'node.labels.size ${operator} ${value}' cannot be checked in Kubernetes`,
+      ]);
+    },
+  );
 
-  test("services that are wanted near or far are affinities to their pods", () => {
+  test("affinity and anti_affinity are exported as pod affinity rules", () => {
     const { manifests, said } = placed({
       affinity: [{ service: "shop_db", required: true }],
       antiAffinity: [
@@ -186,7 +192,7 @@ describe("placement", () => {
     expect(said).toEqual(["web: x-davit.anti_affinity: other_web (required) is not in this stack"]);
   });
 
-  test("a priority is a class of the cluster, which may or may not end others", () => {
+  test("a service's priority is exported as a PriorityClass, which preempts only if the service does", () => {
     const { manifests } = placed({ priority: 7 });
     expect(found(manifests, "PriorityClass shop-priority-7")).toMatchObject({ value: 7, preemptionPolicy: "Never" });
     expect(podOf(manifests)["priorityClassName"]).toBe("shop-priority-7");
@@ -210,7 +216,7 @@ describe("networks", () => {
     [networkOf("shop", "front"), internal],
   );
 
-  test("without policies it is said that services reach each other, and that internal ones reach out", () => {
+  test("an export without network policies notes that services and internal networks are not isolated", () => {
     const { manifests, said } = exported(stack);
     expect(manifests.filter(({ kind }) => kind === "NetworkPolicy")).toEqual([]);
     expect(said).toEqual([
@@ -219,7 +225,7 @@ describe("networks", () => {
     ]);
   });
 
-  test("with policies who is on internal networks only reaches their members and DNS", () => {
+  test("an export with network policies lets a service that has only internal networks reach only their members and DNS", () => {
     const { manifests, notes } = exported(stack, { networkPolicies: true });
     expect(notes).toEqual([]);
     const policies = manifests.filter(({ kind }) => kind === "NetworkPolicy").map(({ metadata }) => metadata.name);
@@ -229,7 +235,7 @@ describe("networks", () => {
 });
 
 describe("volumes", () => {
-  test("a volume of a service on every node is a directory of each node", () => {
+  test("a volume of a global service is exported as a hostPath directory on each node", () => {
     const { manifests, said } = exported(
       stackOf("shop", [service("logs", { mode: { kind: "global" }, volume: "shop_logs" })]),
     );
@@ -245,7 +251,7 @@ describe("volumes", () => {
     expect(said).toHaveLength(1);
   });
 
-  test("pods that share a volume are kept on one node, and the one that writes it is not started twice", () => {
+  test("exported pods that share a volume are kept on one node, and the single writer becomes a StatefulSet", () => {
     const mounts = [{ kind: "volume", volume: "shop_db", target: "/db", readOnly: true }] as const;
     const writer = service("db", { replicas: 1, volume: "shop_db" });
     const reader = service("backup", { replicas: 1 }, { mounts });
@@ -255,7 +261,7 @@ describe("volumes", () => {
       expect(JSON.stringify(found(manifests, title))).toContain('"podAffinity"');
   });
 
-  test("a volume for each replica is a claim that the StatefulSet makes for each pod", () => {
+  test("a per-replica volume is exported as a volume claim template of a StatefulSet", () => {
     const db = withOwnVolumes(service("db", { replicas: 3, volume: "shop_data" }));
     const { manifests, said } = exported(stackOf("shop", [db]));
     expect(found(manifests, "StatefulSet db")["spec"]).toMatchObject({
@@ -271,7 +277,7 @@ describe("volumes", () => {
     );
   });
 
-  test("a volume that pods on every node share with others must be one that many nodes mount", () => {
+  test("a volume that a global service shares with other services is exported as a ReadWriteMany claim", () => {
     const everywhere = service("agent", { mode: { kind: "global" }, volume: "shop_data" });
     const { manifests, said } = exported(stackOf("shop", [everywhere, service("web", { volume: "shop_data" })]));
     expect(found(manifests, "PersistentVolumeClaim data")["spec"]).toMatchObject({ accessModes: ["ReadWriteMany"] });
@@ -279,14 +285,14 @@ describe("volumes", () => {
     expect(JSON.stringify(manifests)).not.toContain("podAffinity");
   });
 
-  test("a name that a StatefulSet gives its pod itself is said to be lost", () => {
+  test("the hostname of a service that is exported as a StatefulSet is dropped with a note", () => {
     const stack = stackOf("shop", [service("queue", { replicas: 1, volume: "shop_queue" }, { hostname: "rabbit" })]);
     const { manifests, said } = exported(stack);
     expect(JSON.stringify(found(manifests, "StatefulSet queue"))).not.toContain("rabbit");
     expect(said).toContain("queue: hostname: 'rabbit': the pod of a StatefulSet is called queue-0");
   });
 
-  test("shared propagation is for privileged services only", () => {
+  test("shared mount propagation is exported only for privileged services", () => {
     const mounts = [{ kind: "bind", source: "/mnt", target: "/mnt", readOnly: false, propagation: "rshared" }] as const;
     const text = (privileged: boolean) =>
       JSON.stringify(exported(stackOf("shop", [service("fs", {}, { mounts, runtime: { privileged } })])));
@@ -296,7 +302,7 @@ describe("volumes", () => {
 });
 
 describe("placeholders", () => {
-  test("are filled in by the kubelets where they know them, in texts by way of a variable before", () => {
+  test("placeholders in environment values are exported as downward API references where Kubernetes has an equivalent, and otherwise get a note", () => {
     const env = {
       ALONE: "{{.Node.Hostname}}",
       OTHER: "{{ range .Items }} {{.Title}}",
@@ -324,7 +330,7 @@ describe("placeholders", () => {
     expect(said).toEqual(["web: environment: TEXT: {{.Task.Slot}} is not filled in"]);
   });
 
-  test("in a Secret or in a path of the node are said not to be filled in", () => {
+  test("placeholders in a Secret or a host path are not replaced in the export, and get a note", () => {
     const mounts = [{ kind: "bind", source: "/data/{{.Node.Hostname}}", target: "/data", readOnly: false }] as const;
     const stack = stackOf("shop", [
       service("web", { env: { TOKEN: "{{.Task.Name}}" } }, { mounts, env: { TOKEN: "{{.Task.Name}}" } }),
@@ -343,7 +349,7 @@ describe("configs", () => {
     return { ...stackOf("shop", [service("web", {}, { mounts })]), configs };
   }
 
-  test("what kubectl apply, or a ConfigMap, cannot hold is said with its size", () => {
+  test("a config that is too large for kubectl apply or for a ConfigMap gets a note with its size", () => {
     expect(exported(withConfig(new Uint8Array(300_000))).said).toEqual([
       "configs.big.bin: size: 300000 bytes are too large for a plain kubectl apply",
     ]);
@@ -352,14 +358,14 @@ describe("configs", () => {
     ]);
   });
 
-  test("text comes back to the byte, with its carriage returns, and bytes as base64", () => {
+  test("a text config is exported byte for byte, including carriage returns, and a binary config as base64", () => {
     const map = (bytes: Uint8Array) => found(exported(withConfig(bytes)).manifests, "ConfigMap big-bin-ab12cd34");
     expect(map(new TextEncoder().encode("a\r\n\tb\n"))["data"]).toEqual({ "big.bin": "a\r\n\tb\n" });
     expect(map(Uint8Array.of(0xff, 0x00))["binaryData"]).toEqual({ "big.bin": "/wA=" });
   });
 });
 
-describe("choices of the user", () => {
+describe("export options", () => {
   const ports = [
     { target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "ingress" },
     { target: 81, published: { from: 81, to: 81 }, protocol: "tcp", mode: "ingress" },
@@ -374,16 +380,16 @@ describe("choices of the user", () => {
       { host: "a.example.org", service: "web" },
       "has not exactly one known TCP port",
     ],
-  ])("an ingress to %s is refused", (_, route, reason) => {
+  ])("the export rejects an Ingress for %s", (_, route, reason) => {
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route] })).toThrow(reason);
   });
 
-  test("a host that is sent to two services is refused", () => {
+  test("the export rejects an Ingress host that is listed twice", () => {
     const route = { host: "a.example.org", service: "web", port: 80 };
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route, route] })).toThrow("it is listed twice");
   });
 
-  test("what an Ingress leads to is not published a second time", () => {
+  test("a port that an Ingress routes to is not also published by a LoadBalancer Service", () => {
     const { manifests } = exported(stack, { ingress: [{ host: "a.example.org", service: "web", port: 80 }] });
     expect(found(manifests, "Service web-published")["spec"]).toMatchObject({
       type: "LoadBalancer",
@@ -392,7 +398,7 @@ describe("choices of the user", () => {
     expect(found(manifests, "Service web")["spec"]).toMatchObject({ ports: [{ port: 80 }, { port: 81 }] });
   });
 
-  test("a variable for a Secret that no service has is refused", () => {
+  test("the export rejects moving a variable into a Secret when no service has that variable", () => {
     expect(() => exportStack(stack, { ...OPTIONS, secretEnv: ["TOKEN"] })).toThrow("no service has such a variable");
   });
 });

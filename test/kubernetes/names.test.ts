@@ -1,4 +1,4 @@
-// Names, amounts and texts as Kubernetes wants them.
+// Tests the conversion of names, resource quantities and dollar signs to the forms that Kubernetes requires.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -7,7 +7,7 @@ import { dnsLabel, isDnsLabel, Names, shortName } from "../../src/kubernetes/nam
 import { byteQuantity, cpuQuantity } from "../../src/kubernetes/quantities.ts";
 
 describe("names", () => {
-  test("a legal name stays, any other becomes the nearest one", () => {
+  test("a valid Kubernetes name is kept, and any other name is converted to the closest valid one", () => {
     expect(["web", "my_db", "My.DB", "1st", "--", "a".repeat(70)].map((text) => dnsLabel(text))).toEqual([
       "web",
       "my-db",
@@ -18,7 +18,7 @@ describe("names", () => {
     ]);
   });
 
-  test("any text becomes a legal name, and many become as many different ones", () => {
+  test("arbitrary distinct strings are converted to distinct valid Kubernetes names", () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.string({ maxLength: 80 })), fc.integer({ min: 8, max: 63 }), (texts, max) => {
         const given = [...new Names(max).takeAll(texts).values()];
@@ -28,13 +28,13 @@ describe("names", () => {
     );
   });
 
-  test("a legal name is not taken by one that only becomes it, in any order", () => {
+  test("a valid Kubernetes name keeps its spelling when other names convert to it, regardless of their order", () => {
     const names = new Names().takeAll(["my_db", "my.db", "my-db"]);
     expect(Object.fromEntries(names)).toEqual({ "my-db": "my-db", "my.db": "my-db-2", my_db: "my-db-3" });
     expect(new Names().takeAll(["my-db", "my_db", "my.db"])).toEqual(names);
   });
 
-  test("the stack's name in front is left out, and nothing else", () => {
+  test("a short name drops only its own stack's prefix, and is never empty", () => {
     expect([shortName("shop_web", "shop"), shortName("shop_", "shop"), shortName("other_web", "shop")]).toEqual([
       "web",
       "shop_",
@@ -43,12 +43,12 @@ describe("names", () => {
   });
 });
 
-describe("amounts", () => {
-  test("CPUs are thousandths, never none", () => {
+describe("resource quantities", () => {
+  test("CPU amounts are exported in whole CPUs or millicores and never round down to zero", () => {
     expect([2, 0.5, 0.1 + 0.2, 0.0001, 1.25].map(cpuQuantity)).toEqual(["2", "500m", "300m", "1m", "1250m"]);
   });
 
-  test("bytes are in the largest unit that divides them", () => {
+  test("byte amounts are exported in the largest binary unit that divides them", () => {
     expect([0, 1_000, 1_024, 1_536, 2 ** 30, 3 * 2 ** 40].map(byteQuantity)).toEqual([
       "0",
       "1000",
@@ -60,12 +60,12 @@ describe("amounts", () => {
   });
 });
 
-/** As the kubelets expand variables, for a container that has every one. */
+/** Expands variable references as the kubelet does, assuming that every variable is defined. */
 function expanded(text: string): string {
   return text.replaceAll(/\$(\$|\([^)]*\))/g, (_, next: string) => (next === "$" ? "$" : "a value"));
 }
 
-test("a text with dollars is after the kubelet's expansion what it was before the export", () => {
+test("a text with escaped dollar signs equals the original text after the kubelet's variable expansion", () => {
   expect(escapeDollars("$(date) $HOME $$ ${X} $")).toBe("$$(date) $HOME $$$ ${X} $");
   const text = fc.string({ unit: fc.constantFrom("$", "(", ")", "A", " ") });
   fc.assert(fc.property(text, (value) => expanded(escapeDollars(value)) === value));

@@ -1,5 +1,6 @@
-// Nothing is dropped in silence: whatever field of a stack is changed or left out, the manifests or the notes change. Whether a field takes
-// effect may depend on others (a restart policy on the mode), so each is tried in several stacks, and must count in one of them.
+// Checks that the Kubernetes export drops nothing silently: changing any field of a stack must change the manifests or
+// the notes. A field's effect can depend on other fields (the restart policy depends on the mode), so each is tried in
+// several stacks and must matter in at least one.
 
 import { expect, test } from "vitest";
 import type { Probe, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
@@ -9,7 +10,7 @@ import { FULL, OPTIONS } from "./full-stack.ts";
 
 type Path = readonly (string | number)[];
 
-/** Fields that say again what another one says. */
+/** Fields that duplicate another field. */
 const REPEATED: ReadonlySet<string> = new Set([
   "services.stack",
   "volumes.stack",
@@ -17,16 +18,16 @@ const REPEATED: ReadonlySet<string> = new Set([
   "services.template.container.mounts.perReplica",
 ]);
 
-/** Fields that ask for what Kubernetes does anyway: it never moves a pod that runs to even out nodes. */
+/** Fields that request what Kubernetes does anyway: it never moves a running pod to rebalance nodes. */
 const AS_THERE: ReadonlySet<string> = new Set(["services.rebalance"]);
 
-/** Ids that only the cluster which has the values can read. */
+/** IDs of secret values, which are meaningful only in the davit cluster that stores the values. */
 const OF_DAVIT: ReadonlySet<string> = new Set([
   "services.template.container.mounts.value",
   "services.template.container.secretEnv.value",
 ]);
 
-/** What a word may be instead, where any other text would be none of its kind. */
+/** Replacements for enum values, where an arbitrary string would be invalid. */
 const OTHER_WORDS: Readonly<Record<string, string>> = {
   always: "never",
   "start-first": "stop-first",
@@ -100,7 +101,7 @@ const STACKS: readonly StackSpec[] = [
   withTemplate({ settleMs: 60_000, health: { ...HEALTH, probe: { kind: "none" } } }),
 ].flatMap((stack) => [stack, published(stack)]);
 
-/** The same with ports that are published, on a port of the nodes too. */
+/** Returns the stack with published ports, one in ingress mode and one in host mode. */
 function published(stack: StackSpec): StackSpec {
   const ports = [
     { target: 8080, published: { from: 9000, to: 9001 }, protocol: "tcp", mode: "ingress" },
@@ -113,7 +114,7 @@ function published(stack: StackSpec): StackSpec {
   return { ...stack, services };
 }
 
-/** Every place in a value, with what may stand there instead; undefined leaves it out. */
+/** Lists the path of every leaf in a value, each with a different value to put there. */
 function changesIn(value: unknown, path: Path): readonly (readonly [Path, unknown])[] {
   if (typeof value === "number") return [[path, value < 1 ? value / 2 + 0.25 : value + 1_000]];
   if (typeof value === "boolean") return [[path, !value]];
@@ -131,7 +132,7 @@ function changed(value: unknown, [key, ...rest]: Path, to: unknown): unknown {
   return { ...fields, [key]: changed(fields[key], rest, to) };
 }
 
-/** What an export comes to; an error counts as said. */
+/** Returns the export's result as a string. An error counts as a result, since the user sees it. */
 function outcome(stack: StackSpec): string {
   try {
     return JSON.stringify([false, true].map((networkPolicies) => exportStack(stack, { ...OPTIONS, networkPolicies })));
@@ -140,7 +141,7 @@ function outcome(stack: StackSpec): string {
   }
 }
 
-/** The field's own name: positions in lists do not count. */
+/** Returns the field's dotted name without list indexes. */
 function fieldOf(path: Path): string {
   return path.filter((key) => typeof key === "string").join(".");
 }
@@ -149,7 +150,7 @@ function isExcused(field: string): boolean {
   return REPEATED.has(field) || AS_THERE.has(field) || OF_DAVIT.has(field);
 }
 
-test("a change of any field changes the manifests or the notes", () => {
+test("changing any field of a stack changes the exported Kubernetes manifests or their notes", () => {
   const silent = new Map<string, boolean>();
   for (const stack of STACKS) {
     const before = outcome(stack);

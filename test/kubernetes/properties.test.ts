@@ -1,4 +1,5 @@
-// What holds of every stack, however odd: its manifests fit the schemas and the rules of an API server, and come out the same each time.
+// Tests properties of the Kubernetes export for random stacks: the manifests pass the schemas and the API server's
+// rules, and the output is deterministic.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -11,10 +12,13 @@ import { arbitraryOptions, arbitraryStack } from "./arbitrary-stacks.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
 
-/** On a machine that does other things too. */
+/** Generous, because the machine may be busy. */
 const LONG_MS = 300_000;
 
-/** TOKEN goes into a Secret where a service has it, and a host to the first service that has a network. */
+/**
+ * Completes the export options: TOKEN moves into a Secret if any service has it, and an Ingress routes to the first
+ * non-job service that has a network.
+ */
 function optionsFor(stack: StackSpec, given: Omit<ExportOptions, "ingress" | "secretEnv">): ExportOptions {
   const hasToken = stack.services.some(({ template }) => Object.hasOwn(template.container.env, "TOKEN"));
   const routed = stack.services.find(
@@ -25,13 +29,13 @@ function optionsFor(stack: StackSpec, given: Omit<ExportOptions, "ingress" | "se
 }
 
 test(
-  "any stack gives manifests that fit the schemas of Kubernetes and its rules beyond them",
+  "any stack exports to manifests that pass the Kubernetes schemas and the API server's validation rules",
   () => {
     fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {
         const { manifests, notes } = exportStack(stack, optionsFor(stack, given));
         expect([...manifests.flatMap(schemaFaults), ...ruleFaults(manifests)]).toEqual([]);
-        // a name that says so itself is not ours
+        // Ignore words such as "undefined" if the generated input itself contains them.
         const drawn = JSON.stringify([stack, given]);
         const slips = ["undefined", "NaN", "[object"].filter((word) => !drawn.includes(word));
         for (const said of notes.flatMap((note) => Object.values(note))) {
@@ -46,7 +50,7 @@ test(
 );
 
 test(
-  "the same stack comes out the same, whatever was exported before",
+  "exporting a stack twice gives the same manifests and does not modify the stack",
   () => {
     fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {
@@ -63,7 +67,7 @@ test(
 );
 
 test(
-  "any text is read as it was printed, by the rules of YAML 1.1 and 1.2",
+  "any string in a printed manifest parses back unchanged under YAML 1.1 and 1.2",
   () => {
     const odd = fc.constantFrom("\n", " ", "\t", "\r", "a", ":", "#", "-", "%", "\u0085", "\u2028", "\ufeff");
     const text = fc.oneof(fc.string(), fc.string({ unit: "binary" }), fc.string({ unit: odd, maxLength: 8 }));
@@ -83,7 +87,7 @@ test(
 );
 
 test(
-  "what is printed is read as what was meant, by the rules of YAML 1.1 and 1.2",
+  "the printed manifests of any stack parse back to the same data under YAML 1.1 and 1.2",
   () => {
     fc.assert(
       fc.property(arbitraryStack, arbitraryOptions, (stack, given) => {

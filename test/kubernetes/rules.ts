@@ -1,5 +1,6 @@
-// What an API server refuses although the schemas allow it: names, values of labels, references that lead nowhere, values out of range,
-// fields that do not go together. Only rules that an export could break are here.
+// Checks manifests for errors that the Kubernetes API server rejects although the schemas allow them: invalid names and
+// label values, dangling references, values out of range and conflicting fields. Covers only rules that an export could
+// break.
 
 import type { Manifest } from "../../src/kubernetes/manifest.ts";
 
@@ -19,14 +20,14 @@ function listAt(value: unknown, ...path: readonly (string | number)[]): readonly
   return (at(value, ...path) ?? []) as readonly Json[];
 }
 
-/** The template of a workload's pods. */
+/** Returns a workload's pod template. */
 function podOf(manifest: Manifest): unknown {
   return manifest.kind === "CronJob"
     ? at(manifest, "spec", "jobTemplate", "spec", "template")
     : at(manifest, "spec", "template");
 }
 
-/** A sentence for each rule that is broken. */
+/** Returns one message for each violated rule. */
 export function ruleFaults(manifests: readonly Manifest[]): readonly string[] {
   const titles = manifests.map(({ kind, metadata }) => `${kind} ${metadata.name}`);
   const twice = titles.filter((title, position) => titles.indexOf(title) !== position);

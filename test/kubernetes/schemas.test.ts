@@ -1,4 +1,4 @@
-// What holds exported manifests against Kubernetes must itself find what is wrong with one.
+// Checks that the test helpers which validate Kubernetes manifests do detect invalid ones.
 
 import { expect, test } from "vitest";
 import type { Manifest } from "../../src/kubernetes/manifest.ts";
@@ -16,12 +16,12 @@ function deployment(spec: Manifest["spec"], container: Manifest["spec"] = {}): M
   return { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", labels: LABELS }, spec: fields };
 }
 
-test("a manifest that is right has no faults", () => {
+test("the manifest validators accept a valid Deployment", () => {
   expect(schemaFaults(deployment({ replicas: 1 }))).toEqual([]);
   expect(ruleFaults([deployment({ replicas: 1 })])).toEqual([]);
 });
 
-test("a wrong type, a missing field and a wrong version are found", () => {
+test("the schema validator detects a wrong type, a missing field and a wrong apiVersion", () => {
   expect(schemaFaults(deployment({ replicas: "1" }))).not.toEqual([]);
   expect(
     schemaFaults(deployment({ template: {} })).length + schemaFaults(deployment({ selector: undefined })).length,
@@ -29,18 +29,18 @@ test("a wrong type, a missing field and a wrong version are found", () => {
   expect(schemaFaults({ ...deployment({}), apiVersion: "apps/v2" })).not.toEqual([]);
 });
 
-test("a field that no schema knows is found, at any depth", () => {
+test("the schema validator detects an unknown field at any depth", () => {
   expect(schemaFaults(deployment({ replica: 1 }))).toEqual(["Deployment web: no schema knows /spec/replica"]);
   expect(schemaFaults(deployment({}, { readinessProbe: { httpGet: { port: 80, pathe: "/" } } }))).toEqual([
     "Deployment web: no schema knows /spec/template/spec/containers/0/readinessProbe/httpGet/pathe",
   ]);
 });
 
-test("a kind without a schema is found", () => {
+test("the schema validator reports a manifest kind that has no schema", () => {
   expect(schemaFaults({ apiVersion: "v1", kind: "Thing", metadata: { name: "one" } })).toHaveLength(1);
 });
 
-test("what only an API server refuses is found", () => {
+test("the rule validator detects errors that the schemas allow but an API server rejects", () => {
   const service = (spec: Manifest["spec"]): Manifest => ({
     apiVersion: "v1",
     kind: "Service",

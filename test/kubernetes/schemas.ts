@@ -1,5 +1,5 @@
-// Manifests held against the schemas that Kubernetes publishes, as the package kubernetes-models compiled them: what breaks a schema is a
-// fault, and so is a field that no schema asks for, since the schemas themselves let unknown fields pass.
+// Validates manifests against the published Kubernetes schemas, as compiled in the kubernetes-models package. It also
+// reports unknown fields, which the schemas themselves allow.
 
 import { validate as configMap } from "kubernetes-models/_schemas/IoK8sApiCoreV1ConfigMap";
 import { validate as cronJob } from "kubernetes-models/_schemas/IoK8sApiBatchV1CronJob";
@@ -34,7 +34,7 @@ const SCHEMAS: Readonly<Record<string, Validate>> = {
   StatefulSet: statefulSet,
 };
 
-/** "Deployment web: …", one for each fault. */
+/** Returns one message per error, such as "Deployment web: …". */
 export function schemaFaults(manifest: Manifest): readonly string[] {
   const title = `${manifest.kind} ${manifest.metadata.name}`;
   const validate = SCHEMAS[manifest.kind];
@@ -46,7 +46,7 @@ export function schemaFaults(manifest: Manifest): readonly string[] {
   return [...broken, ...unknown.map((path) => `${title}: no schema knows ${path}`)];
 }
 
-/** The same value, which keeps the paths of all that is looked at in it. */
+/** Wraps the value in a proxy that records the path of every property that is read. */
 function watched(value: object, path: string, read: Set<string>): object {
   return new Proxy(value, {
     get(target, key, receiver) {

@@ -1,4 +1,4 @@
-// A real ACME server on a host of the lab.
+// Runs a real ACME server (Caddy) on a lab host.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,10 +6,10 @@ import { waitUntil } from "./cluster.ts";
 import type { Lab } from "./lab.ts";
 import { mustRun } from "./run-command.ts";
 
-/** How an ACME server finds what it looks at: a name's host, or a server of the names themselves. */
+/** How the ACME server resolves names: through lines in /etc/hosts, or through a DNS server. */
 type AcmeNames = { readonly hosts: string } | { readonly dnsServer: string };
 
-/** Where the server of a lab will be, and by which authority it is known. */
+/** Returns the URLs of a lab's ACME server, and the CA file that verifies its certificate. */
 export function acmeServerOf(lab: Lab): {
   readonly origin: string;
   readonly directory: string;
@@ -19,11 +19,14 @@ export function acmeServerOf(lab: Lab): {
   return { origin, directory: `${origin}/acme/local/directory`, caFile: join(lab.directory, "registry", "ca.crt") };
 }
 
-/** The distribution's own, on the first host, with the lab's authority for its certificates. `hosts`: lines as of /etc/hosts. */
+/**
+ * Installs the distribution's Caddy on the first host and starts it with the lab's CA. `hosts` has the format of
+ * /etc/hosts.
+ */
 export async function startAcmeServer(lab: Lab, names: AcmeNames): Promise<void> {
   const { origin, directory, caFile } = acmeServerOf(lab);
   const ca = (name: string): string => readFileSync(join(lab.directory, "registry", name), "utf8");
-  // a block of a Caddyfile begins and ends with a line
+  // a Caddyfile needs line breaks at the start and the end of each block
   const config = `{
   admin off
   auto_https disable_redirects

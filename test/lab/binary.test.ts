@@ -1,4 +1,4 @@
-// The built binary, without hosts: what only the packed executable can get wrong, whatever the sources do.
+// Tests the built binary without hosts, for bugs that exist only in the packed executable and not in the sources.
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,9 +9,9 @@ import type { VersionView } from "../../src/contract/system.ts";
 import { BINARY, CoordinatorProcess } from "./cluster.ts";
 import { mustRun, runCommand } from "./run-command.ts";
 
-describe("in a project's folder", () => {
+describe("the binary in a project folder", () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-project-"));
-  /** Every script of the project writes its name here. */
+  /** Each script of the project appends its name to this file when it runs. */
   const ran = join(folder, "ran");
   const files: Readonly<Record<string, string>> = {
     "compose.yaml":
@@ -37,7 +37,7 @@ describe("in a project's folder", () => {
     "setup.js": script("bunfig.toml"),
     "package.json": '{ "type": "module", "imports": { "#setup": "./setup.js" } }',
     "tsconfig.json": '{ "compilerOptions": { "paths": { "*": ["./setup.js"] } } }',
-    // what packages inside davit look for, and do without
+    // an optional dependency that packages bundled in davit try to load
     "node_modules/cpu-features/index.js": script("cpu-features"),
     "node_modules/cpu-features/package.json": '{ "name": "cpu-features", "main": "index.js" }',
   };
@@ -54,10 +54,10 @@ describe("in a project's folder", () => {
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  /** None of the test runner's own settings: only the folder's could steer davit. */
+  /** Clears the test runner's own settings, so that only the folder's files could affect davit. */
   const env = { DAVIT_HOST: undefined, DAVIT_LOG: undefined, NODE_ENV: undefined };
 
-  test("a command takes variables of the Compose file from .env as they are written, and nothing else", async () => {
+  test("stack config reads Compose variables literally from .env, and ignores other env files and the project's scripts", async () => {
     const result = await runCommand([BINARY, "stack", "config", "--json"], { cwd: folder, env });
     expect(result.stderr).toBe("");
     expect(existsSync(ran)).toBe(false);
@@ -66,18 +66,18 @@ describe("in a project's folder", () => {
     expect(result.stdout).toContain("example/app:staging");
   });
 
-  test("a command reads the file of --env-file instead of .env", async () => {
+  test("stack config reads the file of --env-file instead of .env", async () => {
     const argv = [BINARY, "stack", "config", "--env-file", "release.env"] as const;
     expect((await runCommand(argv, { cwd: folder, env })).stdout).toContain("example/app:release");
   });
 
-  test("a command bundles a function without the preload, plugins and macros of bunfig.toml", async () => {
+  test("stack config bundles a function without running the preload, plugins and macros of bunfig.toml", async () => {
     const result = await runCommand([BINARY, "stack", "config"], { cwd: join(folder, "hello"), env });
     expect(result).toMatchObject({ exitCode: 0, stderr: "" });
     expect(existsSync(ran)).toBe(false);
   });
 
-  test("the coordinator runs none of the project's code and takes no settings from it", async () => {
+  test("a coordinator started in a project folder runs none of the project's code and reads none of its settings", async () => {
     const isUp = new AbortController();
     const result = await runCommand([BINARY, "up", "--data-dir", join(folder, "data"), "--listen", "off"], {
       cwd: folder,
@@ -90,8 +90,8 @@ describe("in a project's folder", () => {
     expect(existsSync(ran)).toBe(false);
   });
 
-  test("the agent runs none of the project's code and takes no settings from it", async () => {
-    // an empty directory, so that no agent starts on a machine that is a node
+  test("an agent started in a project folder runs none of the project's code and reads none of its settings", async () => {
+    // use an empty config directory, so that no agent starts if this machine is a node
     const configDir = join(folder, "not-joined");
     const result = await runCommand([BINARY, "agent"], {
       cwd: folder,
@@ -117,12 +117,12 @@ describe("davit backup", () => {
       stdin: "secret",
     });
     await first.must(["backup", file]);
-    // what a machine that is gone leaves: the newest changes are in the write-ahead log
+    // as after a machine crash: the newest changes are only in the write-ahead log
     await first.kill();
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  test("a coordinator that is started from a backup has its tokens, logins and keys", async () => {
+  test("a coordinator started from a backup has the original tokens, registry logins and keys", async () => {
     const dataDir = join(folder, "second");
     mkdirSync(dataDir, { mode: 0o700 });
     await mustRun(["tar", "-xzf", file, "-C", dataDir]);
@@ -130,7 +130,7 @@ describe("davit backup", () => {
     await second.start();
     const env = { DAVIT_HOST: `http://${address}`, DAVIT_TOKEN: token };
     expect(await second.must(["registry", "ls"], { env })).toContain("ann");
-    // the new start counts on from the old one, and is told from it
+    // the epoch continues from the backup, which distinguishes the new coordinator from the old one
     expect((await second.get<VersionView>("/v1/version")).epoch).toBe(2);
     await second.stop();
     expect(statSync(join(dataDir, "secret.key")).mode & 0o777).toBe(0o600);
@@ -140,17 +140,22 @@ describe("davit backup", () => {
     [["secret.key"], "davit.db is missing"],
     [["secret.key", "davit.db"], "davit.db-wal is missing"],
     [["davit.db", "davit.db-wal"], "secret.key is missing"],
-  ])("parts of a data directory are refused, and the missing file is named: %j", async (kept, problem) => {
-    const dataDir = mkdtempSync(join(folder, "part-"));
-    for (const name of kept) cpSync(join(first.dataDir, name), join(dataDir, name));
-    // a unit tries again and again
-    for (const _ of [1, 2]) {
-      const result = await runCommand([BINARY, "up", "--data-dir", dataDir, "--listen", "off"], { timeoutMs: 20_000 });
-      expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(problem) });
-    }
-  });
+  ])(
+    "the coordinator refuses to start from a data directory with only %j, and names the missing file",
+    async (kept, problem) => {
+      const dataDir = mkdtempSync(join(folder, "part-"));
+      for (const name of kept) cpSync(join(first.dataDir, name), join(dataDir, name));
+      // systemd restarts a failed unit, so the second start must fail in the same way
+      for (const _ of [1, 2]) {
+        const result = await runCommand([BINARY, "up", "--data-dir", dataDir, "--listen", "off"], {
+          timeoutMs: 20_000,
+        });
+        expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(problem) });
+      }
+    },
+  );
 });
 
-test("the binary is the same wherever it is built: it holds no path of that machine", () => {
+test("the binary contains no node_modules path of the machine that built it", () => {
   expect(readFileSync(BINARY).includes(join(import.meta.dirname, "../../node_modules"))).toBe(false);
 });

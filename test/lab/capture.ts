@@ -1,10 +1,10 @@
-// What can be seen on the wire between the lab's hosts.
+// Captures network traffic between the lab's hosts.
 
 import { spawn } from "node:child_process";
 import { waitUntil } from "./cluster.ts";
 import type { Lab } from "./lab.ts";
 
-/** Lines of tcpdump on the lab's bridge, from outside of all hosts, while something is done. */
+/** Runs tcpdump on the lab's bridge, outside all hosts, while `act` runs. Returns its output lines. */
 export async function capture(lab: Lab, filter: string, act: () => Promise<void>): Promise<readonly string[]> {
   const dump = spawn("tcpdump", ["-l", "-n", "-A", "-i", lab.bridge, filter], { stdio: ["ignore", "pipe", "pipe"] });
   let text = "";

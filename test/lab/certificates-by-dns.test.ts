@@ -1,4 +1,5 @@
-// Certificates for names that are proved by the DNS, from a real ACME server that asks a real DNS server, by the user's own program.
+// Tests certificates issued through the DNS-01 challenge, with a real ACME server, a real DNS server and a user's hook
+// program.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { CertificateView } from "../../src/contract/ingress.ts";
@@ -34,7 +35,7 @@ async function certificate(host: string): Promise<CertificateView | undefined> {
   return all.find(({ hosts }) => hosts.includes(host));
 }
 
-test("a hook that fails is told with what it said; once it works every host of a wildcard is served by its certificate, and the proof is taken back", async () => {
+test("a failing DNS hook is reported with its output; once it works, the wildcard certificate is served and the challenge record is removed", async () => {
   const stack = new LabStack(cluster, "dns");
   zone.fail("the provider is on holiday");
   await stack.mustDeploy({

@@ -1,5 +1,5 @@
-// A real davit for a test: a coordinator in a process of its own on this machine, hosts of the lab joined through the command line, and
-// everything asked through the command line or the owner's socket.
+// Starts a real davit cluster for a test: a coordinator process on this machine, and lab hosts joined through the CLI.
+// Tests use it only through the CLI or the owner's Unix socket.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -12,16 +12,16 @@ import { mustRun, noteTime, runCommand, type CommandOptions, type CommandResult 
 
 export const BINARY = process.env["DAVIT_BINARY"] ?? join(import.meta.dirname, "..", "..", "dist", "davit-linux-x64");
 
-/** Data directories of coordinators are the lab's, so that whoever cleans a lab finds them. */
+/** Coordinators keep their data directories inside the lab's directory, so that `cleanLab` finds them. */
 const DATA_PREFIX = "data-";
 const COORDINATOR_START_MS = 15_000;
 const COORDINATOR_STOP_MS = 15_000;
 const CONNECT_MS = 120_000;
 const JOIN_MS = 240_000;
-/** Between two looks at something that is waited for, at first and at last: looking costs the hosts processor time, too. */
+/** The first and the maximum polling interval. The interval grows because polling also costs the hosts CPU time. */
 const LOOK_MS = { first: 50, last: 500 } as const;
 
-/** A coordinator on this machine, with its state in a directory of its own. It outlives this process unless it is stopped. */
+/** A coordinator on this machine with its own data directory. It outlives this process unless it is stopped. */
 export class CoordinatorProcess {
   readonly dataDir: string;
   readonly #binary: string;
@@ -46,12 +46,12 @@ export class CoordinatorProcess {
     return this.#child?.pid;
   }
 
-  /** What it has written so far, over all its starts. */
+  /** The coordinator's log so far, across all restarts. */
   get log(): string {
     return existsSync(this.logPath) ? readFileSync(this.logPath, "utf8") : "";
   }
 
-  /** Starts it and waits until it answers. */
+  /** Starts the coordinator and waits until it responds. */
   async start(): Promise<void> {
     const child = this.spawn();
     await waitUntil("the coordinator answers", COORDINATOR_START_MS, async () => {
@@ -60,7 +60,7 @@ export class CoordinatorProcess {
     });
   }
 
-  /** Starts it without waiting: it may refuse to start. */
+  /** Starts the coordinator without waiting, for tests in which it may refuse to start. */
   spawn(): ChildProcess {
     mkdirSync(this.dataDir, { recursive: true, mode: 0o700 });
     const log = openSync(this.logPath, "a");
@@ -80,17 +80,17 @@ export class CoordinatorProcess {
     }
   }
 
-  /** Ends it in order. */
+  /** Stops the coordinator gracefully. */
   stop(): Promise<void> {
     return this.#end("SIGTERM");
   }
 
-  /** As the end of its machine would. */
+  /** Kills the coordinator, as a machine crash would. */
   kill(): Promise<void> {
     return this.#end("SIGKILL");
   }
 
-  /** Resolves with its exit code once it has ended by itself. */
+  /** Waits until the coordinator exits and returns its exit code. */
   async ended(timeoutMs = COORDINATOR_STOP_MS): Promise<number | null> {
     const child = this.#child;
     if (child === undefined) return null;
@@ -103,7 +103,7 @@ export class CoordinatorProcess {
     await this.ended();
   }
 
-  /** Waits until it has a session with each of its nodes. After a start it answers before that. */
+  /** Waits until the coordinator has a session with each node. After a start, its API responds earlier than that. */
   untilConnected(): Promise<number> {
     return waitUntil("all nodes are connected", CONNECT_MS, async () => {
       const nodes = await this.get<readonly NodeView[]>("/v1/nodes");
@@ -111,32 +111,34 @@ export class CoordinatorProcess {
     });
   }
 
-  /** The environment that makes the command line talk to this coordinator. */
+  /** The environment variables that point the CLI at this coordinator. */
   get environment(): Readonly<Record<string, string | undefined>> {
     return { DAVIT_HOST: `unix://${this.socketPath}`, DAVIT_TOKEN: undefined, SSH_AUTH_SOCK: undefined, NO_COLOR: "1" };
   }
 
-  /** Runs the command line to its end, whatever its exit code. */
+  /** Runs a CLI command and returns the result, whatever the exit code. */
   cli(argv: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
     return runCommand([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
   }
 
-  /** What the command line printed; throws unless it ended with 0. */
+  /** Runs a CLI command and returns its output. Throws unless the exit code is 0. */
   must(argv: readonly string[], options: CommandOptions = {}): Promise<string> {
     return mustRun([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
   }
 
-  /** What a reading command printed with --json. The caller names its type. */
+  /** Runs a read-only command with --json and parses the output. The caller specifies the type. */
   async json<Value>(argv: readonly string[]): Promise<Value> {
     return JSON.parse(await this.must([...argv, "--json"])) as Value;
   }
 
-  /** GET of the HTTP API over the owner's socket. The caller names the answer's type. */
+  /**
+   * Sends a GET request to the HTTP API over the owner's socket and parses the response. The caller specifies the type.
+   */
   async get<Value>(path: string): Promise<Value> {
     return JSON.parse(await this.text(path)) as Value;
   }
 
-  /** The same, as it comes. */
+  /** Like `get`, but returns the raw body. */
   async text(path: string): Promise<string> {
     const answer = await fetch(`http://davit${path}`, { unix: this.socketPath });
     const body = await answer.text();
@@ -148,9 +150,9 @@ export class CoordinatorProcess {
 export type Cluster = {
   readonly lab: Lab;
   readonly coordinator: CoordinatorProcess;
-  /** Names of the nodes that joined: those of their hosts. */
+  /** Names of the joined nodes, which equal their host names. */
   readonly nodes: readonly string[];
-  /** Ends the coordinator, deletes its state and destroys the lab's hosts. */
+  /** Stops the coordinator, deletes its state and destroys the lab's hosts. */
   readonly down: () => Promise<void>;
 };
 
@@ -158,21 +160,21 @@ export type ClusterInput = {
   readonly lab: Lab;
   readonly nodes: number;
   readonly kind?: HostKind;
-  /** How many of them have Debian 13 and its engine; the others have Debian 12. */
+  /** Number of nodes that run Debian 13 and its Docker version. The others run Debian 12. */
   readonly newer?: number;
   readonly registry?: boolean;
-  /** More options of `davit up`. */
+  /** Extra options for `davit up`. */
   readonly up?: readonly string[];
 };
 
-/** A lab with `nodes` hosts, all joined. What an earlier test left in the lab is destroyed first. */
+/** Starts `nodes` hosts and joins them all. First destroys anything that an earlier test left in the lab. */
 export async function startCluster(input: ClusterInput): Promise<Cluster> {
   const { lab } = input;
   shared = undefined;
   await cleanLab(lab);
   const nodes = await lab.up(input.nodes, input.kind ?? "ready", input.newer);
   if (nodes.length > 0) await lab.localApt(...nodes);
-  // as after an earlier join: how it gets there is for the tests of joins, and sending it takes longer than the rest
+  // preinstall the binary: its upload takes longer than the rest of a join, and the join tests cover it
   for (const node of nodes) await lab.copy(BINARY, node, AGENT_BINARY);
   if (input.registry !== false) await lab.registryUp();
   const dataDir = mkdtempSync(join(lab.directory, DATA_PREFIX));
@@ -193,12 +195,13 @@ export async function startCluster(input: ClusterInput): Promise<Cluster> {
 }
 
 const SHARED_NODES = 3;
-/** The cluster that the last file of this worker left as it had found it, with what its nodes are like. */
+/** The cluster that this worker's previous test file left unchanged, with a description of its nodes for comparison. */
 let shared: { readonly cluster: Cluster; readonly nodes: string } | undefined;
 
 /**
- * Three nodes for a file that starts stacks and leaves the nodes as they were. The next such file gets the same ones: starting and joining
- * hosts takes longer than most tests. Nodes that have changed or do not answer are destroyed, and the next file gets new ones.
+ * Returns a three-node cluster for a test file that deploys stacks but does not change the nodes. The next such file
+ * reuses it, because starting and joining hosts takes longer than most tests. If the nodes have changed or do not
+ * respond, they are destroyed and the next file gets new ones.
  */
 export async function sharedCluster(lab: Lab): Promise<Cluster> {
   const found = shared ?? (await startShared(lab));
@@ -216,7 +219,7 @@ async function startShared(lab: Lab): Promise<NonNullable<typeof shared>> {
   return { cluster, nodes: await describeNodes(cluster) };
 }
 
-/** Removes all stacks; then whether the nodes are as they were. */
+/** Removes all stacks, then returns whether the nodes are unchanged. */
 async function isAsBefore(cluster: Cluster, nodes: string): Promise<boolean> {
   try {
     const stacks = await cluster.coordinator.get<readonly StackView[]>("/v1/stacks");
@@ -250,7 +253,7 @@ export async function joinNodes(
   return await coordinator.must(argv, { timeoutMs: JOIN_MS, onOutput });
 }
 
-/** Takes down what an earlier run left in a lab, its coordinators included. */
+/** Removes everything that an earlier run left in a lab, including its coordinators. */
 export async function cleanLab(lab: Lab): Promise<void> {
   const names = existsSync(lab.directory) ? readdirSync(lab.directory) : [];
   for (const name of names.filter((each) => each.startsWith(DATA_PREFIX))) {
@@ -265,20 +268,20 @@ export async function cleanLab(lab: Lab): Promise<void> {
   await lab.down();
 }
 
-/** The process that was started on a data directory, if it still runs. */
+/** Returns the PID of the coordinator that runs on a data directory, if any. */
 function coordinatorOf(dataDir: string): number | undefined {
   for (const entry of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     try {
       const argv = readFileSync(`/proc/${entry}/cmdline`, "utf8").split("\0");
       if (argv[1] === "up" && argv.includes(dataDir)) return Number(entry);
     } catch {
-      // it ended meanwhile
+      // the process has exited in the meantime
     }
   }
   return undefined;
 }
 
-/** Looks until `check` is true; then says how long it took, in milliseconds. Throws after `timeoutMs`, with what the last look said. */
+/** Polls until `check` returns true, and returns the elapsed milliseconds. Throws after `timeoutMs`. */
 export async function waitUntil(
   what: string,
   timeoutMs: number,

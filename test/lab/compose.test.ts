@@ -1,4 +1,5 @@
-// Compose files as people publish them, on real hosts: with folders and files beside them, and the names that applications rely on.
+// Tests a typical published Compose file on real hosts, with bind-mounted project files and the host names that
+// applications rely on.
 
 import { createHash } from "node:crypto";
 import { chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -44,7 +45,7 @@ function composeFile(image: string): string {
 `;
 }
 
-test("a project brings its folders and files along, its services are reached by all their names, and a read-only folder is followed", async () => {
+test("a deploy copies a project's bind-mounted files, services resolve by all their names, and a redeploy updates a read-only folder", async () => {
   const shop = new LabStack(cluster, "ordinary");
   for (const name of ["site", "uploads"]) mkdirSync(join(folder, name));
   for (const path of ["site/index.html", "uploads/first", "app.conf"]) writeFileSync(join(folder, path), "old\n");
@@ -93,7 +94,7 @@ test("a project brings its folders and files along, its services are reached by 
   await cluster.coordinator.must(["service", "rollback", `${shop.name}_web`]);
   expect((await inside("web", "cat", "/www/site/index.html", "/uploads/second")).stdout).toBe("old\nmine\n");
 
-  // the way that docs/compose.md shows for folders that are too large to travel
+  // the method that docs/compose.md recommends for folders that are too large to send with a deploy
   mkdirSync(join(folder, "large"));
   const numbers = Buffer.alloc(
     3_000_000,

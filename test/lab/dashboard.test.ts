@@ -1,4 +1,5 @@
-// The dashboard of the built binary in a browser, with real hosts: from a service that does not run to an update and back.
+// Tests the built binary's dashboard in a browser with real hosts: fixing a failing service, then an update and a
+// rollback.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -44,7 +45,7 @@ services:
     command: [sh, -c, 'test "$$SMTP" || { echo "<b>SMTP</b> is not set"; exit 3; }; exec /bin/serve']
 `;
 
-test("a user deploys, fixes a service, reads logs, uses a shell, updates, rolls back and renews a certificate", async () => {
+test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell, updates, rolls back and renews a certificate", async () => {
   const { page, faults } = await visit(browser, link);
   const main = page.getByRole("main");
   const expectVersionInShell = async (version: string): Promise<void> => {

@@ -1,4 +1,5 @@
-// Functions on real hosts, as a user deploys them: HTTPS, npm packages, an update under load, handlers that fail, schedules and sleep.
+// Tests functions on real hosts, deployed as a user would: HTTPS, npm packages, an update under load, failing handlers,
+// schedules and scale to zero.
 
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -68,7 +69,7 @@ async function untilServed(name: string, path = "/"): Promise<void> {
   });
 }
 
-/** Status and text, over HTTPS with a checked certificate. */
+/** Requests a function over HTTPS with certificate verification. Returns the status and the body. */
 async function ask(name: string, path = "/", node = "n1"): Promise<string> {
   const host = `${name}.test`;
   const answer = await fetch(`https://${lab.ip(node)}${path}`, {
@@ -84,7 +85,7 @@ async function logsOf(name: string): Promise<string> {
   return stdout + stderr;
 }
 
-test("three lines get an HTTPS address, and the same file again changes nothing", async () => {
+test("a three-line function gets an HTTPS address, and deploying the same file again changes nothing", async () => {
   const source = answering("`${request.url} as ${process.getuid()}`");
   expect(await deploy("hello", source)).toContain("https://hello.test/");
   for (const node of cluster.nodes) expect(await ask("hello", "/a", node)).toBe("200 https://hello.test/a as 65534");
@@ -94,14 +95,14 @@ test("three lines get an HTTPS address, and the same file again changes nothing"
   expect(await davit("function", "ls")).toMatch(/hello +1\/1 +1 +https:\/\/hello.test\//);
 });
 
-test("a version that cannot start names its line, and the one before keeps answering", async () => {
+test("deploying a function that cannot start reports the failing line, and the previous version keeps responding", async () => {
   writeFileSync(join(cwd, "hello.ts"), `${answering('"new"')}throw new Error("no database");\n`);
   await expect(davit("function", "deploy", "hello.ts", "--host", "hello.test")).rejects.toThrow("hello.ts:4");
   expect(await ask("hello")).toContain("as 65534");
   await davit("service", "rollback", "fn-hello_hello");
 });
 
-test("a function of 5 MB reads a secret, finds a service by name and calls out over HTTPS", async () => {
+test("a 5 MB function reads a secret, reaches a service by name and makes an outgoing HTTPS request", async () => {
   await cluster.coordinator.must(["secret", "create", "function-ca", "-"], { stdin: ca });
   writeFileSync(join(cwd, "large.txt"), randomBytes(3_750_000).toString("base64"));
   const secure = `"https://${lab.ip("n2")}/", { headers: { host: "hello.test" }, tls: { ca: env.CA, serverName: "hello.test" } }`;
@@ -116,14 +117,14 @@ test("a function of 5 MB reads a secret, finds a service by name and calls out o
   expect(await davit("function", "ls")).toContain("there are no functions");
 });
 
-test("the example with npm packages is updated and rolled back under 1,000 requests a second without a failed one", async () => {
+test("the example function with npm packages is updated and rolled back under 1,000 requests per second, and no request fails", async () => {
   await davit("deploy");
   await untilServed("quotes");
   const ledger = new Ledger();
   onTestFinished(() => ledger.stop());
   const startMs = performance.now();
   const rate = (): number => (ledger.entries.length * 1_000) / (performance.now() - startMs);
-  // up to 1,500 a second from many clients, so that slow answers on a busy machine do not lower the rate much
+  // many clients send up to 1,500 requests per second, so that slow responses on a busy machine barely lower the rate
   for (const node of cluster.nodes)
     ledger.keepAsking(
       { address: lab.ip(node), port: 443, host: "quotes.test", path: "/quote?kg=2", ca },
@@ -158,7 +159,7 @@ test.each([
   ["/loop", "2s", "504 The function did not answer in time.", /blocked its thread for 2 s/],
   ["/leak", "30s", "503 The function ran out of memory.", /out of memory: the function uses \d+ of 256 MiB/],
 ])(
-  "a call of %s gives the caller a status and the owner a log line, and the function goes on",
+  "a failing function call to %s returns an error status and is logged, and the function keeps serving",
   async (path, timeout, answer, line) => {
     await deploy("faulty", FAULTY, "--request-timeout", timeout);
     expect(await ask("faulty", path)).toBe(answer);
@@ -167,7 +168,7 @@ test.each([
   },
 );
 
-test("scheduled runs once for each due time, with three replicas and while they sleep", async () => {
+test("a function's scheduled handler runs once per scheduled time, even with three replicas that are asleep", async () => {
   const source = `export default {
     fetch() { console.log("called"); return new Response("awake"); },
     scheduled({ scheduledTime, cron }) { console.log("due", scheduledTime, cron); },
@@ -190,7 +191,7 @@ test("scheduled runs once for each due time, with three replicas and while they 
   expect(await cluster.coordinator.json(["job", "ls"])).toEqual([]);
 });
 
-test("function dev reloads when a file changes, keeps running after an error, and ends with Ctrl-C", async () => {
+test("function dev reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {
   writeFileSync(join(cwd, "local.ts"), answering("env.WORD"));
   const child = spawn(BINARY, ["function", "dev", "local.ts", "--port", "0", "-e", "WORD=one"], { cwd });
   onTestFinished(() => void child.kill("SIGKILL"));

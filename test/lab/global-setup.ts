@@ -1,5 +1,5 @@
-// Before the lab tests: the agent's binary is built, a lab for each worker is prepared, and what an interrupted run left there is gone.
-// After them the labs are taken down. A lab that cannot be made is a failure of the suite.
+// Prepares the lab tests: builds the binary, removes leftovers of an interrupted run and prepares one lab per worker.
+// Takes the labs down after the tests. The suite fails if a lab cannot be created.
 
 import { join } from "node:path";
 import { cleanLab } from "./cluster.ts";

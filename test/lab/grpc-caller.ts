@@ -1,9 +1,10 @@
-// A gRPC client of the talker, over TLS through the ingress of one node: each kind of call, and what became of it.
+// Implements a gRPC client for the talker test app. It calls over TLS through one node's ingress and returns the result
+// of each call.
 
 import { Client, type ClientReadableStream, credentials, Metadata, type StatusObject } from "@grpc/grpc-js";
 import { TALKER } from "./apps/grpc-service.ts";
 
-/** `code`: 0 is well, 4 that the deadline passed, 14 that the call was refused or broken off. */
+/** `code` is the gRPC status: 0 for OK, 4 for an exceeded deadline, 14 for a refused or aborted call. */
 export type Called = {
   readonly texts: readonly string[];
   readonly code: number;
@@ -15,7 +16,7 @@ const { say, count, chat } = TALKER;
 export class GrpcCaller {
   readonly #client: Client;
 
-  /** `address` with port; `ca` signs the certificate of `host`. */
+  /** `address` includes the port. `ca` is the CA that signed the certificate of `host`. */
   constructor(address: string, host: string, ca: string) {
     this.#client = new Client(address, credentials.createSsl(Buffer.from(ca)), {
       "grpc.ssl_target_name_override": host,
@@ -23,7 +24,7 @@ export class GrpcCaller {
     });
   }
 
-  /** One request, one answer. */
+  /** Makes a unary call. */
   say(text: string, deadlineMs = 10_000): Promise<Called> {
     return new Promise((resolve) => {
       const texts: string[] = [];
@@ -42,7 +43,9 @@ export class GrpcCaller {
     });
   }
 
-  /** One request, so many answers; of 0 until the server ends. `onText` is called with each. */
+  /**
+   * Requests a stream of `answers` responses; 0 streams until the server shuts down. Calls `onText` for each response.
+   */
   count(answers: number, onText: (text: string) => void = () => undefined): Promise<Called> {
     return ended(
       this.#client.makeServerStreamRequest(count.path, count.requestSerialize, count.responseDeserialize, `${answers}`),
@@ -50,7 +53,7 @@ export class GrpcCaller {
     );
   }
 
-  /** Says each text once the one before it was answered. */
+  /** Sends each text after the response to the previous one has arrived. */
   chat(texts: readonly string[]): Promise<Called> {
     const call = this.#client.makeBidiStreamRequest(chat.path, chat.requestSerialize, chat.responseDeserialize);
     const left = [...texts];
@@ -76,7 +79,7 @@ function ended(call: ClientReadableStream<string>, onText: (text: string) => voi
       texts.push(text);
       onText(text);
     });
-    // told by the status, too
+    // the status event reports errors too
     call.on("error", () => undefined);
     call.on("status", (status: StatusObject) => resolve(calledOf(texts, status)));
   });

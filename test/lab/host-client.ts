@@ -1,15 +1,16 @@
-// A client on a lab host that asks for a page again and again, each time on a new connection, and notes who answered. It runs as a program
-// of this machine in the host's network: hosts have no runtime, and a shell's loop would cost five processes a request.
+// Implements a client that repeatedly requests a page from a lab host, each time on a new connection, and records which
+// container responded. It runs as a process of this machine in the host's network namespace: hosts have no JavaScript
+// runtime, and a shell loop would cost five processes per request.
 
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import process from "node:process";
 import type { Lab } from "./lab.ts";
 
-/** `host`: whose container answered; undefined when none did. */
+/** `host` is the host name of the container that responded, or undefined if the request failed. */
 export type Asked = { readonly atMs: number; readonly host: string | undefined };
 
-/** Longer than a busy machine needs for an answer; an address without a host fails after three seconds. */
+/** Longer than a busy machine needs to respond. A request to an unused address fails after three seconds. */
 const PATIENCE_MS = 10_000;
 const PAUSE_MS = 50;
 
@@ -28,7 +29,7 @@ export class HostClient {
     };
   }
 
-  /** Ends it; then says all that it noted. */
+  /** Stops the client and returns all recorded requests. */
   async stop(): Promise<readonly Asked[]> {
     await this.#stop();
     return this.asked;

@@ -1,5 +1,5 @@
-// Images without a registry on real hosts: Docker 20.10 on n1, a newer one on n2, and that one with containerd's image store on n3.
-// The user's engine is on a host outside the cluster.
+// Tests image distribution without a registry on real hosts. n1 runs Docker 20.10, n2 a newer Docker, and n3 the newer
+// Docker with containerd's image store. The user's Docker engine runs on a host outside the cluster.
 
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -62,7 +62,7 @@ const storedOn = (node: string) =>
   lab.on(node, "docker images --format '{{.Repository}}:{{.Tag}}' | grep ^davit.invalid/ || true");
 const stored = () => join(cluster.coordinator.dataDir, "images");
 
-/** As `docker system prune` on a stopped host would. */
+/** Deletes a node's containers and images, as `docker system prune` on a stopped host would. */
 function loseImages(node: string) {
   return lab.on(
     node,
@@ -70,7 +70,7 @@ function loseImages(node: string) {
   );
 }
 
-test("deploy --build runs an image on all nodes, sends each of them only a changed layer, and rolls back to the same image", async () => {
+test("deploy --build runs an image on all nodes, an update sends only the changed layer, and a rollback restores the old image", async () => {
   await edit("one");
   await davit(["deploy", "--build"]);
   expect(await versions()).toEqual(["one", "one", "one"]);
@@ -92,7 +92,7 @@ test("deploy --build runs an image on all nodes, sends each of them only a chang
   expect(await versions()).toEqual(["one", "one", "one"]);
 });
 
-test("while the coordinator is down, nodes get an image from each other, whatever their image stores", async () => {
+test("while the coordinator is down, nodes fetch an image from each other, even across different image stores", async () => {
   await cluster.coordinator.kill();
   try {
     for (const nodes of [["n1", "n2"], ["n3"]]) {
@@ -106,14 +106,14 @@ test("while the coordinator is down, nodes get an image from each other, whateve
   }
 });
 
-test("a coordinator that lost its layers says so, and its nodes help each other", async () => {
+test("image ls reports layers that the coordinator has lost, and nodes fetch the image from each other", async () => {
   rmSync(stored(), { recursive: true });
   expect(await davit(["image", "ls"])).toContain("not on the coordinator");
   await loseImages("n2");
   await shop.untilRunning("web", 3, 90_000);
 });
 
-test("an image has one digest, whichever engine it is pushed from", async () => {
+test("an image has the same digest whichever Docker engine it is pushed from", async () => {
   const digests = new Set<string>();
   for (const node of cluster.nodes) {
     await lab.on(node, `docker pull -q ${shop.image("v2")}`);
@@ -122,7 +122,7 @@ test("an image has one digest, whichever engine it is pushed from", async () => 
   expect(digests.size).toBe(1);
 });
 
-test("a push continues by itself when the coordinator is killed in the middle of a layer", async () => {
+test("an image push resumes automatically after the coordinator is killed in the middle of a layer", async () => {
   const largeBytes = 100_000_000;
   await edit("large", largeBytes);
   await lab.on(USER, `docker build -q -t large ${folder}`);
@@ -138,7 +138,7 @@ test("a push continues by itself when the coordinator is killed in the middle of
   expect(await versions()).toEqual(["large", "large", "large"]);
 });
 
-test("images that nothing needs leave the coordinator and all nodes", async () => {
+test("removing unused images deletes them from the coordinator and all nodes", async () => {
   await shop.remove();
   const images = await cluster.coordinator.json<ImageView[]>(["image", "ls"]);
   await davit(["image", "rm", ...new Set(images.map(({ name }) => name))]);

@@ -1,10 +1,10 @@
-// What calls the HTTP door from outside in ways that curl does not.
+// Defines clients that call the ingress proxy from outside in ways that curl does not.
 
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTls } from "node:tls";
 import { mustRun } from "./run-command.ts";
 
-/** What a talker says of a request and of itself. */
+/** The talker test app's response, which describes the request and the server. */
 export type Said = {
   readonly version: string;
   readonly host: string;
@@ -14,7 +14,7 @@ export type Said = {
   readonly path: string;
 };
 
-/** The name in the certificate that is shown, and the answer to one word. */
+/** Sends "hello" over TLS. Returns the name in the server's certificate, followed by the reply. */
 export function overTls(address: string, servername: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connectTls({ host: address, port: 443, servername, rejectUnauthorized: false });
@@ -29,13 +29,13 @@ export function overTls(address: string, servername: string): Promise<string> {
   });
 }
 
-/** The serial number of the certificate that is shown. */
+/** Returns the serial number of the server's certificate. */
 export function serialOf(address: string, servername: string): Promise<string> {
   const ask = `openssl s_client -connect ${address}:443 -servername ${servername} 2>/dev/null`;
   return mustRun(["sh", "-c", `echo | ${ask} | openssl x509 -noout -serial`]);
 }
 
-/** One request over HTTP/2 with prior knowledge, as gRPC clients make it. */
+/** Sends one request over HTTP/2 with prior knowledge, as gRPC clients do. */
 export function overHttp2(address: string, host: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const session = connectHttp2(`http://${address}`);

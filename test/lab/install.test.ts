@@ -1,4 +1,4 @@
-// The coordinator on a host of its own, as a unit of systemd, driven from another machine over SSH.
+// Tests a coordinator that runs as a systemd unit on its own host and is controlled from another machine over SSH.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,7 +18,7 @@ beforeAll(async () => {
   await lab.up(2, "ready");
   await lab.registryUp();
   await lab.copy(BINARY, "n1", "/root/davit");
-  // what a user who logs in there with ssh has
+  // create the key and known_hosts files of a user who has SSH access to that host
   const hostKey = (await lab.on("n1", "cat /etc/ssh/ssh_host_ed25519_key.pub")).split(" ").slice(0, 2).join(" ");
   mkdirSync(join(home, ".ssh"), { mode: 0o700 });
   writeFileSync(join(home, ".ssh", "id_ed25519"), readFileSync(lab.identityPath), { mode: 0o600 });
@@ -29,7 +29,7 @@ afterAll(async () => {
   await lab.down();
 });
 
-/** The command line of this machine's user, with the coordinator of n1. */
+/** Runs the CLI as a user of this machine, against the coordinator on n1. */
 function davit(argv: readonly string[], stdin = ""): Promise<CommandResult> {
   const env = {
     HOME: home,
@@ -46,7 +46,7 @@ async function must(argv: readonly string[], stdin = ""): Promise<string> {
   return result.stdout;
 }
 
-test("installed as a unit, the coordinator is driven over ssh://, joins a host with the user's key, and is back by itself after a reboot", async () => {
+test("a coordinator installed as a systemd unit is controlled over ssh://, joins a host with the user's key, and restarts after a reboot", async () => {
   expect(await lab.on("n1", "/root/davit install")).toContain("starts at boot");
   expect(await lab.on("n1", "/root/davit install && systemctl is-active davit")).toMatch(/active$/);
   await waitUntil("it answers", 15_000, async () => (await davit(["version"])).stdout.includes("coordinator"));
@@ -68,7 +68,7 @@ test("installed as a unit, the coordinator is driven over ssh://, joins a host w
   expect((await lab.containers("n2", "davit.stack=far")).map((container) => container.Id).sort()).toEqual(before);
 });
 
-test("a coordinator that is not there is reported with a hint", async () => {
+test("the CLI fails with a hint when an ssh:// host runs no coordinator", async () => {
   const result = await runCommand([BINARY, "node", "ls"], {
     env: { HOME: home, DAVIT_HOST: `ssh://root@${lab.ip("n2")}` },
   });

@@ -1,5 +1,5 @@
-// Jobs on three real hosts: what their containers did is asked of the engines, what davit made of it of the command line. The coordinator is
-// killed in the middle of a schedule, and a host in the middle of a run.
+// Tests jobs on three real hosts. Container state comes from the Docker engines, run state from davit. The tests kill
+// the coordinator during a schedule and a host during a run.
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import type { JobDetailView, JobView, RunView } from "../../src/contract/jobs.ts";
@@ -21,7 +21,7 @@ afterEach(async () => {
   await stack.remove();
 });
 
-/** A job that runs a line of shell. */
+/** Returns a job that runs one shell command. */
 function script(line: string, extension: Readonly<Record<string, unknown>> = {}, more: ServiceText = {}): ServiceText {
   const restart = { condition: "on-failure", delay: "100ms", max_attempts: 2 };
   return {
@@ -34,13 +34,13 @@ function script(line: string, extension: Readonly<Record<string, unknown>> = {},
   };
 }
 
-/** The stack of this test; its jobs' services are deployed, whatever becomes of their runs. */
+/** Creates the stack for this test, which `afterEach` removes. */
 function use(name: string): LabStack {
   stack = new LabStack(cluster, name);
   return stack;
 }
 
-/** Kept runs, oldest first. */
+/** Returns a job's run history, oldest first. */
 async function runs(job: string): Promise<readonly RunView[]> {
   const { runs: newestFirst } = await cluster.coordinator.get<JobDetailView>(`/v1/jobs/${stack.name}_${job}`);
   return newestFirst.toReversed();
@@ -50,7 +50,7 @@ async function states(job: string): Promise<readonly string[]> {
   return (await runs(job)).map((run) => `${run.number} ${run.state}`);
 }
 
-/** Containers that the engines have of a job, ended ones too. */
+/** Counts a job's containers on all nodes, including stopped ones. */
 async function containers(job: string): Promise<number> {
   const label = `davit.service=${stack.name}_${job}`;
   const lists = await Promise.all(cluster.nodes.map((node) => lab.containers(node, label, true)));
@@ -61,8 +61,8 @@ function tickOf(run: RunView | undefined): number {
   return Date.parse(run?.tickAt ?? "");
 }
 
-describe("a schedule", () => {
-  test("of a few seconds whose coordinator is killed and comes back runs no tick twice, the missed ones once, and nothing that ran again", async () => {
+describe("job schedules", () => {
+  test("after the coordinator is killed and restarted, a schedule covers its missed times with one run and repeats no run", async () => {
     const everyMs = 4_000;
     await use("cron").mustDeploy({
       tick: script("echo began; sleep 2; echo ended", { schedule: "*/4 * * * * *", job: { history: 30 } }),
@@ -99,7 +99,7 @@ describe("a schedule", () => {
     expect(await containers("tick")).toBe(all.filter(({ state }) => state !== "skipped").length);
   });
 
-  test("that is suspended makes no runs but those that are asked for, and goes on from the resumption", async () => {
+  test("a suspended job runs only on request, and resuming it does not catch up on missed times", async () => {
     const { coordinator } = cluster;
     await use("halt").mustDeploy({ tick: script("echo done", { schedule: "*/2 * * * * *" }) });
     await waitUntil("it has run", 20_000, async () => (await runs("tick")).length > 0);
@@ -122,8 +122,8 @@ describe("a schedule", () => {
   });
 });
 
-describe("a run", () => {
-  test("of a job after two others begins when both have succeeded, and again when both have succeeded again", async () => {
+describe("job runs", () => {
+  test("a job that runs after two others starts when both have succeeded, and again only when both have succeeded again", async () => {
     const { coordinator } = cluster;
     const deployed = await use("graph").deploy({
       fetch: script("sleep 1"),
@@ -146,7 +146,7 @@ describe("a run", () => {
     );
   });
 
-  test("that fails is tried again with waits between, fails the command with the reason, and keeps its logs when another follows", async () => {
+  test("a failing run is retried, fails the command with the reason, and keeps its logs after the next run", async () => {
     const { coordinator } = cluster;
     const result = await use("fail").deploy({ load: script("echo attempt at $(date +%s%N | cut -c1-13); exit 3") });
     expect(result.exitCode).not.toBe(0);
@@ -164,7 +164,7 @@ describe("a run", () => {
     expect(logs[0]).not.toBe(logs[1]);
   });
 
-  test("of a global job is for every node, once", async () => {
+  test("a global job runs once on every node", async () => {
     await use("every").mustDeploy({
       tidy: script("hostname", {}, { hostname: "{{.Node.Hostname}}", deploy: { mode: "global-job" } }),
     });
@@ -177,7 +177,7 @@ describe("a run", () => {
     for (const node of cluster.nodes) expect(logs).toMatch(new RegExp(`\\b${node}$`, "m"));
   });
 
-  test("that takes longer than its timeout fails, and its container is stopped", async () => {
+  test("a run that exceeds its timeout fails, and its container is stopped", async () => {
     const result = await use("slow").deploy({ wait: script("sleep 60", { job: { timeout: "8s" } }) });
     expect(result.exitCode).not.toBe(0);
     expect(`${result.stdout}${result.stderr}`).toContain("run 1 failed: it took longer than 8 s");
@@ -185,7 +185,7 @@ describe("a run", () => {
     expect(await containers("wait")).toBe(1);
   });
 
-  test("whose host dies is made again on another one, and a run that was asked for is waited for over that", async () => {
+  test("a run whose host crashes succeeds on another node, and does not run again when the host returns", async () => {
     const { coordinator } = cluster;
     const result = await use("lost").deploy({ long: script("sleep 7; echo over") }, ["--detach"]);
     expect(result.exitCode, result.stderr).toBe(0);
@@ -207,7 +207,7 @@ describe("a run", () => {
   });
 });
 
-test("what can never run is refused with every fault, and nothing is deployed", async () => {
+test("a deploy with invalid schedules and circular job dependencies reports every error and deploys nothing", async () => {
   const result = await use("never").deploy({
     leap: script("true", { schedule: "0 0 30 2 *" }),
     minute: script("true", { schedule: "99 * * * *" }),

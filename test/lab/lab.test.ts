@@ -1,4 +1,4 @@
-// The lab itself: what every other lab test takes for granted.
+// Tests the lab itself: the behaviour of hosts, network faults and the registry that all other lab tests rely on.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { waitUntil } from "./cluster.ts";
@@ -13,14 +13,14 @@ beforeAll(async () => {
 });
 afterAll(() => lab.down());
 
-/** Whether one host's packets reach another, or this machine. */
+/** Returns whether a host can ping an address. */
 async function reaches(host: string, address: string): Promise<boolean> {
   const result = await lab.shell(host, `ping -c 1 -W 1 ${address} >/dev/null`);
   return result.exitCode === 0;
 }
 
-test("a ready host has systemd as its first process and an engine that answers", async () => {
-  // a host is up when sshd answers, which may be before Docker does
+test("a ready lab host runs systemd as PID 1 and a responding Docker engine", async () => {
+  // a host counts as up when sshd responds, which may be before Docker does
   await waitUntil(
     "Docker has started",
     60_000,
@@ -30,12 +30,12 @@ test("a ready host has systemd as its first process and an engine that answers",
   expect(await lab.containers("n1", "davit.service", true)).toEqual([]);
 });
 
-test("two hosts are two machines", async () => {
+test("two lab hosts have different identities", async () => {
   const identity = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub; hostname";
   expect(await lab.on("n1", identity)).not.toBe(await lab.on("n2", identity));
 });
 
-test("a cut takes one host from the others, and heals", async () => {
+test("lab.cut disconnects a host from the other hosts, and lab.heal reconnects it", async () => {
   expect(await reaches("n1", lab.ip("n2"))).toBe(true);
   await lab.cut("n2");
   expect(await reaches("n1", lab.ip("n2"))).toBe(false);
@@ -44,7 +44,7 @@ test("a cut takes one host from the others, and heals", async () => {
   expect(await reaches("n1", lab.ip("n2"))).toBe(true);
 });
 
-test("a host that lost its power keeps its disk and boots as anew", async () => {
+test("a lab host that lost power keeps its disk and gets a new boot ID", async () => {
   const bootId = "cat /proc/sys/kernel/random/boot_id";
   const before = await lab.on("n2", `${bootId}; echo kept > /root/file; sync`);
   await lab.crash("n2");
@@ -54,7 +54,7 @@ test("a host that lost its power keeps its disk and boots as anew", async () => 
   expect(await lab.on("n2", bootId)).not.toBe(before);
 });
 
-test("an image of the lab's registry runs, pulled over TLS", async () => {
+test("a lab host pulls an image from the lab's registry over TLS and runs it", async () => {
   const page = `docker run -d --name web -p 8080:8080 ${lab.registry}/web:v1 >/dev/null && sleep 0.5 && curl -sS --retry 5 --retry-all-errors http://127.0.0.1:8080/`;
   expect(await lab.on("n1", page)).toContain("version=v1");
 });

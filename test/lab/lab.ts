@@ -1,5 +1,5 @@
-// The lab in typed words: hosts with systemd and an SSH server on this machine, faults of their network and power, their registry, and
-// their engines asked directly, without davit. The work is done by the scripts beside this file.
+// Provides a typed API for the lab: test hosts with systemd and sshd on this machine, network and power faults, a
+// registry, and direct access to the hosts' Docker engines. The scripts in this folder do the work.
 
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { mustRun, runCommand, type CommandResult } from "./run-command.ts";
 
 const SCRIPT = join(import.meta.dirname, "lab");
 
-/** Debian 13: an engine that speaks a newer API, another packet filter and proxy. */
+/** Debian 13, which has a newer Docker API, packet filter and proxy. */
 const NEWER_SUITE = "trixie";
 
 const HOLDER = `import socket, sys, time
@@ -22,15 +22,15 @@ if protocol == "tcp": held.listen()
 print("held", flush=True)
 time.sleep(600)`;
 
-/** What a shell on a host's console has in its environment. */
+/** The environment of a shell on a host's console. */
 const CONSOLE = ["HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"];
 
 export type HostKind = "bare" | "ready";
 
-/** Where a lab lives. Two labs run side by side if all three differ. */
+/** A lab's directory, bridge and subnet. Two labs can run side by side if all three differ. */
 export type LabPlace = { readonly directory: string; readonly bridge: string; readonly subnet: string };
 
-/** A container as its engine lists it. */
+/** A container as listed by the Docker API. */
 export type EngineContainer = {
   readonly Id: string;
   readonly Names: readonly string[];
@@ -41,7 +41,7 @@ export type EngineContainer = {
   readonly NetworkSettings: { readonly Networks: Readonly<Record<string, { readonly IPAddress: string } | undefined>> };
 };
 
-/** The place that LAB, BRIDGE and SUBNET name, else `usual`. */
+/** Reads the location from the variables LAB, BRIDGE and SUBNET, with `usual` as the default. */
 export function placeFrom(env: Readonly<Record<string, string | undefined>>, usual: LabPlace): LabPlace {
   return {
     directory: env["LAB"] ?? usual.directory,
@@ -50,7 +50,7 @@ export function placeFrom(env: Readonly<Record<string, string | undefined>>, usu
   };
 }
 
-/** The tests' first lab: not the demo's, which may be running beside it. */
+/** The first test lab. It differs from the demo's lab, which may be running at the same time. */
 const TEST_PLACE: LabPlace = {
   directory: "/var/lib/davit-lab-test",
   bridge: "davitlab1",
@@ -67,10 +67,13 @@ export const BENCH_PLACE: LabPlace = {
   subnet: "10.77.0.0/24",
 };
 
-/** Files of lab tests that run at once, each in a lab of its own: they mostly wait for engines, and two cores bear no third. */
+/**
+ * Number of lab test files that run in parallel, each in its own lab. They mostly wait for Docker, but two cores are
+ * too few for a third.
+ */
 export const TEST_LABS = 2;
 
-/** The lab of one of the tests' workers, 1 to TEST_LABS; in a test: of the worker that runs it. */
+/** Returns the lab of a test worker (1 to TEST_LABS). The default is the current worker. */
 export function testLab(worker = Number(process.env["VITEST_POOL_ID"] ?? 1)): Lab {
   const first = placeFrom(process.env, TEST_PLACE);
   if (worker === 1) return new Lab(first);
@@ -78,13 +81,13 @@ export function testLab(worker = Number(process.env["VITEST_POOL_ID"] ?? 1)): La
   return new Lab({ directory: `${first.directory}-${worker}`, bridge: `${first.bridge}w${worker}`, subnet });
 }
 
-/** One lab. Every call throws with the script's words when it fails. */
+/** Controls one lab. A failed call throws with the script's output. */
 export class Lab {
   readonly directory: string;
-  /** The address of this machine in the lab; its registry listens there. */
+  /** This machine's address in the lab. The lab's registry listens on it. */
   readonly gateway: string;
   readonly registry: string;
-  /** The link of this machine that all hosts are on. */
+  /** The bridge on this machine that connects all hosts. */
   readonly bridge: string;
   readonly #env: Readonly<Record<string, string>>;
 
@@ -100,18 +103,21 @@ export class Lab {
     return join(this.directory, "ssh", "id_ed25519");
   }
 
-  /** Any verb of the script. */
+  /** Runs any command of the `lab` script. */
   run(...argv: readonly string[]): Promise<string> {
     return mustRun([SCRIPT, ...argv], { env: this.#env });
   }
 
-  /** Key, certificates and root file systems, of both releases; nothing to do when they are there. */
+  /** Creates the SSH key, the certificates and the root file systems of both Debian releases, unless they exist. */
   async prepare(): Promise<void> {
     await this.run("prepare", "quiet");
     await mustRun([SCRIPT, "prepare", "quiet"], { env: { ...this.#env, SUITE: NEWER_SUITE }, timeoutMs: 600_000 });
   }
 
-  /** Network and hosts n1…n<count>, booted; returns their names. The last `newer` of them have the next release, with its newer engine. */
+  /**
+   * Creates the network, boots hosts n1…n<count> and returns their names. The last `newer` hosts run the newer Debian
+   * release and its Docker.
+   */
   async up(count: number, kind: HostKind, newer = 0): Promise<readonly string[]> {
     const names = Array.from({ length: count }, (_, at) => `n${at + 1}`);
     await this.run("up", String(count - newer), kind);
@@ -123,7 +129,10 @@ export class Lab {
     return names;
   }
 
-  /** Makes a host, boots it and waits for sshd. `disk` like "2G", `memory` like "512M"; `isNewer`: of the next release. */
+  /**
+   * Creates a host, boots it and waits for sshd. Example sizes: "2G" for `disk`, "512M" for `memory`. `isNewer` selects
+   * the newer Debian release.
+   */
   async add(
     host: string,
     kind: HostKind,
@@ -135,7 +144,10 @@ export class Lab {
     await this.run("wait", host);
   }
 
-  /** Holds a port on all of a host's addresses, as a program there would; back when it has it. What this gives lets go of it. */
+  /**
+   * Binds a port on all addresses of a host, as another program there would. Resolves once the port is bound, with a
+   * function that releases it.
+   */
   async holdPort(host: string, protocol: "tcp" | "udp", port: number): Promise<() => void> {
     const [program, ...rest] = [...this.networkOf(host), "python3", "-c", HOLDER, protocol, String(port)] as const;
     const holder = spawn(program, rest, {
@@ -163,13 +175,13 @@ export class Lab {
     return this.run("stop", ...hosts);
   }
 
-  /** Orderly; back when its sshd answers again. */
+  /** Reboots a host cleanly and waits until its sshd responds again. */
   async reboot(host: string): Promise<void> {
     await this.run("reboot", host);
     await this.run("wait", host);
   }
 
-  /** Pulls the plug; the disk stays. */
+  /** Simulates a power loss. The disk is kept. */
   crash(...hosts: readonly string[]): Promise<string> {
     return this.run("crash", ...hosts);
   }
@@ -178,12 +190,15 @@ export class Lab {
     return this.run("destroy", ...hosts);
   }
 
-  /** `a` loses the other hosts; with "all" this machine too; with a host, only that one. */
+  /**
+   * Disconnects `a` from the other hosts. If `other` is "all", also from this machine. If `other` is a host, only from
+   * that host.
+   */
   cut(a: string, other?: string): Promise<string> {
     return other === undefined ? this.run("cut", a) : this.run("cut", a, other);
   }
 
-  /** What `a` sends never reaches `b`; the other way works. */
+  /** Drops packets from `a` to `b`. The opposite direction keeps working. */
   cutOneWay(a: string, b: string): Promise<string> {
     return this.run("cut1", a, b);
   }
@@ -192,7 +207,7 @@ export class Lab {
     return this.run("loss", host, String(percent));
   }
 
-  /** Undoes every cut and loss. */
+  /** Undoes all cuts and packet loss. */
   heal(): Promise<string> {
     return this.run("heal");
   }
@@ -205,12 +220,12 @@ export class Lab {
     return this.run("unshape", host);
   }
 
-  /** Its apt uses only the packages of the lab's cache. */
+  /** Makes apt on these hosts use only the lab's package cache. */
   localApt(...hosts: readonly string[]): Promise<string> {
     return this.run("local-apt", ...hosts);
   }
 
-  /** TLS registry with web:v1 v2 v3 bad sick. */
+  /** Starts a TLS registry with the image `web` in the tags v1, v2, v3, bad and sick. */
   registryUp(): Promise<string> {
     return this.run("registry", "up");
   }
@@ -219,12 +234,12 @@ export class Lab {
     return this.run("registry", "down");
   }
 
-  /** An image of one layer, the files of a folder (absolute path). */
+  /** Pushes a single-layer image with the files of `folder` (an absolute path). */
   pushImage(name: string, folder: string, argv: readonly string[], env: readonly string[] = []): Promise<string> {
     return this.run("registry", "push", name, folder, JSON.stringify(argv), ...env);
   }
 
-  /** Destroys all hosts and removes the network; the key and the certificates stay. */
+  /** Destroys all hosts and removes the network. The key and the certificates are kept. */
   down(): Promise<string> {
     return this.run("down");
   }
@@ -234,7 +249,7 @@ export class Lab {
     return this.gateway.replace(/\d+$/, String(10 + number));
   }
 
-  /** The process that began the host's system, as this machine counts them; undefined while the host is off. */
+  /** Returns the PID of the host's init process as seen from this machine, or undefined while the host is off. */
   #leader(host: string): number | undefined {
     try {
       const pid = readFileSync(join(this.directory, "hosts", host, "nspawn.pid"), "utf8").trim();
@@ -245,14 +260,16 @@ export class Lab {
     }
   }
 
-  /** What starts a program of this machine in the network of a host. */
+  /** Returns the command prefix that runs a program of this machine in a host's network namespace. */
   networkOf(host: string): readonly ["nsenter", ...string[]] {
     const pid = this.#leader(host);
     if (pid === undefined) throw new Error(`${host} is off: it has no network`);
     return ["nsenter", "-t", `${pid}`, "-n"];
   }
 
-  /** A shell script on a host as root, as on its console: faults of the network do not matter, and it costs no login. */
+  /**
+   * Runs a shell script on a host as root, as on its console. It works despite network faults and needs no SSH login.
+   */
   async shell(host: string, script: string, timeoutMs = 240_000): Promise<CommandResult> {
     const pid = this.#leader(host);
     if (pid === undefined) return { exitCode: 255, stdout: "", stderr: `${host} is off` };
@@ -260,18 +277,18 @@ export class Lab {
     return await runCommand([...inside, "env", "-i", "--chdir=/root", ...CONSOLE, "bash", "-c", script], { timeoutMs });
   }
 
-  /** Puts a file of this machine on a host's disk, with its mode; `to` is absolute, and its folder is made. */
+  /** Copies a file from this machine to a host and keeps its mode. `to` is an absolute path; its folder is created. */
   async copy(path: string, host: string, to: string): Promise<void> {
     const pid = this.#leader(host);
     if (pid === undefined) throw new Error(`${host} is off: it takes no files`);
     const target = `/proc/${pid}/root${to}`;
     await mkdir(dirname(target), { recursive: true });
-    // a program that runs cannot be written to
+    // a running executable cannot be overwritten
     await rm(target, { force: true });
     await copyFile(path, target);
   }
 
-  /** What a script on a host printed; throws unless it ended with 0. */
+  /** Runs a script on a host and returns its output. Throws unless the exit code is 0. */
   async on(host: string, script: string): Promise<string> {
     const result = await this.shell(host, script);
     if (result.exitCode !== 0)
@@ -279,14 +296,19 @@ export class Lab {
     return result.stdout.trim();
   }
 
-  /** Where the engine of a host listens, as this machine sees it, until the host goes off. */
+  /**
+   * Returns the path of a host's Docker socket as seen from this machine. It is valid until the host is powered off.
+   */
   engineSocket(host: string): string {
     const pid = this.#leader(host);
     if (pid === undefined) throw new Error(`${host} is off: its engine cannot be asked`);
     return `/proc/${pid}/root/run/docker.sock`;
   }
 
-  /** Containers of a host as its own engine lists them, by label (`key` or `key=value`), running ones unless told. */
+  /**
+   * Lists a host's containers by label (`key` or `key=value`) through its Docker API. Includes stopped containers only
+   * if `all` is true.
+   */
   async containers(host: string, label: string, all = false): Promise<readonly EngineContainer[]> {
     const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
     const unix = this.engineSocket(host);

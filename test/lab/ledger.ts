@@ -1,6 +1,6 @@
-// A client that keeps a ledger of every request it made: on kept connections, on new ones, with large bodies, and of messages over WebSockets.
-// It retries nothing. A connection that the server closed between two requests is no failure, as it is none for any client; one that ends
-// after a request was written and before its answer was whole is.
+// Generates load and records every request: on keep-alive connections, on new connections, with large bodies, and over
+// WebSockets. It never retries. As for any client, a connection that the server closes between two requests is not a
+// failure. A connection that closes after a request was written and before the response is complete is a failure.
 
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
@@ -10,23 +10,23 @@ export type LedgerTarget = {
   readonly port: number;
   readonly host: string;
   readonly path?: string;
-  /** PEM of what the server's certificate must be signed by; absent: no TLS. */
+  /** The CA (PEM) that must have signed the server's certificate. Without it the client uses no TLS. */
   readonly ca?: string;
 };
 
 export type Entry = {
   readonly kind: "kept" | "new" | "upload" | "socket";
   readonly target: string;
-  /** Milliseconds of the client's clock. */
+  /** Start time in milliseconds on the client's clock. */
   readonly atMs: number;
-  /** The client's own port, once it had one. */
+  /** The client's local port, if a connection was established. */
   readonly from?: number;
   readonly tookMs: number;
-  /** Nothing was answered on this connection before. */
+  /** True for the first request on a connection. */
   readonly isFirst: boolean;
-  /** It failed on a connection that stood, by the server's end of it. */
+  /** True if the request failed because the server closed an established connection. */
   readonly wasEnded?: boolean;
-  /** What the answer said, of 200 ones. */
+  /** The response body, if the status was 200. */
   readonly body?: string;
   readonly failure?: string;
 };
@@ -36,16 +36,16 @@ const UPLOAD = Buffer.alloc(256 * 1024, "x");
 
 type Answer = { readonly status: number; readonly body: string; readonly isKept: boolean };
 
-/** A request and what became of it, for people; times since `startMs` of the client's clock. */
+/** Formats a request and its result for display. Times are relative to `startMs` on the client's clock. */
 export function describeEntry({ kind, target, from, atMs, tookMs, failure }: Entry, startMs: number): string {
   const what = `${kind} to ${target} from port ${from ?? "?"}`;
   return `${what} at ${((atMs - startMs) / 1_000).toFixed(3)} s, after ${tookMs.toFixed(1)} ms: ${failure ?? "answered"}`;
 }
 
-/** One connection, and what is read from it. */
+/** One connection with its read buffer. */
 class Connection {
   readonly socket: Socket;
-  /** The client's own port: a socket that is reset forgets it. */
+  /** The client's local port. It is saved here because a socket no longer reports it after a reset. */
   readonly from: number | undefined;
   isOver = false;
   #buffer = Buffer.alloc(0);
@@ -88,7 +88,7 @@ class Connection {
     this.#wake();
   }
 
-  /** Bytes up to and with `mark`, or so many bytes. */
+  /** Reads up to and including a delimiter, or a number of bytes. */
   async take(what: Buffer | number): Promise<Buffer> {
     const late = performance.now() + ANSWER_TIMEOUT_MS;
     for (;;) {
@@ -140,22 +140,22 @@ class Connection {
   }
 }
 
-/** Clients of some targets, going on until they are stopped. */
+/** Runs clients against one or more targets until it is stopped. */
 export class Ledger {
   readonly entries: Entry[] = [];
-  /** WebSockets that ended before they were told to, with why. */
+  /** The errors of WebSockets that closed before `stop` was called. */
   readonly endedSockets: string[] = [];
-  /** Kept connections that the server ended between two answers. */
+  /** Number of keep-alive connections that the server closed between two requests. */
   endedKept = 0;
   #isStopped = false;
   readonly #work: Promise<void>[] = [];
 
-  /** `pauseMs` between the requests of one client. */
+  /** Starts `clients` request loops. Each waits `pauseMs` between its requests. */
   keepAsking(target: LedgerTarget, kind: "kept" | "new" | "upload", clients: number, pauseMs = 0): void {
     for (let at = 0; at < clients; at++) this.#work.push(this.#ask(target, kind, pauseMs));
   }
 
-  /** A message on each socket every `everyMs`; a socket that ends is opened again. */
+  /** Sends a message on each WebSocket every `everyMs`. A closed socket is reopened. */
   keepTalking(target: LedgerTarget, sockets: number, everyMs: number): void {
     for (let at = 0; at < sockets; at++) this.#work.push(this.#talk(target, everyMs));
   }
@@ -169,7 +169,7 @@ export class Ledger {
     return this.entries.filter(({ failure }) => failure !== undefined);
   }
 
-  /** How many of a kind there are. */
+  /** Counts the recorded requests of one kind. */
   count(kind: Entry["kind"]): number {
     return this.entries.filter((entry) => entry.kind === kind).length;
   }
@@ -265,7 +265,7 @@ async function upgrade(connection: Connection, target: LedgerTarget): Promise<vo
   if (!answer.startsWith("HTTP/1.1 101")) throw new Error(`not upgraded: ${answer.split("\r\n")[0] ?? ""}`);
 }
 
-/** A short text as a client's frame: masked with zeros (RFC 6455). */
+/** Encodes a short text as a client's WebSocket frame, masked with zeros (RFC 6455). */
 function frame(text: string): Buffer {
   return Buffer.concat([Buffer.from([0x81, 0x80 | text.length, 0, 0, 0, 0]), Buffer.from(text)]);
 }

@@ -1,4 +1,5 @@
-// A cluster on one trusted link, without encryption: the same reach, names and client addresses as with it, and everything in clear on the wire.
+// Tests a cluster without encryption on a trusted network. Reachability, DNS and client addresses are the same as with
+// encryption, but traffic is plain text on the wire.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { capture } from "./capture.ts";
@@ -16,7 +17,7 @@ afterAll(async () => {
   await cluster.down();
 });
 
-test("services of two hosts reach each other by name, a published port shows its caller, and nothing of WireGuard is there", async () => {
+test("without encryption, services on two hosts reach each other by name, published ports keep the client address, and WireGuard is not used", async () => {
   const stack = new LabStack(cluster, "plain");
   const on = (node: string): Readonly<Record<string, unknown>> => ({
     image: stack.image("v1"),
@@ -39,7 +40,7 @@ test("services of two hosts reach each other by name, a published port shows its
   await stack.remove();
 });
 
-test("a host on which something has a published port is refused, nothing of it is changed, and it joins once the port is free", async () => {
+test("a host on which another program uses a published port cannot join and stays unchanged, and it joins once the port is free", async () => {
   const stack = new LabStack(cluster, "port");
   const deploy = { placement: { constraints: ["node.hostname == n1"] } };
   await stack.mustDeploy({ web: { image: stack.image("v1"), ports: ["8090:8080"], deploy } });

@@ -1,5 +1,6 @@
-// Updates of a service with one task while clients keep connections open, as every connection pool does. Half of them ask through the ingress, whose
-// proxy keeps connections too. POOL_UPDATES sets how many updates of each order there are: 10 by hand, one in every run.
+// Tests updates of a single-replica service while clients keep connections open, as connection pools do. Half of the
+// clients go through the ingress, whose proxy also keeps connections open. The variable POOL_UPDATES sets the number of
+// updates per order: 1 by default, 10 for a manual run.
 
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -13,7 +14,7 @@ const UPDATES = Number(process.env["POOL_UPDATES"] ?? 1);
 const PORT = 8_120;
 const HOST = "pool.test";
 const PAUSE_MS = 10;
-/** A task would wait so long for open connections, unless it is the last one that serves. */
+/** How long a task waits for open connections by default, unless it is the last task that serves. */
 const DEFAULT_DRAIN_MS = 30_000;
 
 const lab = testLab();
@@ -31,7 +32,7 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** The next version: it differs in its environment only. */
+/** Returns the next version of the service, which differs only in its environment. */
 function versionOf(order: "start-first" | "stop-first"): Readonly<Record<string, ServiceText>> {
   number += 1;
   return {
@@ -49,7 +50,7 @@ function versionOf(order: "start-first" | "stop-first"): Readonly<Record<string,
   };
 }
 
-/** Connections that ask nothing, and are opened again when they end. */
+/** Keeps idle connections open and reopens them when they close. */
 class Pool {
   readonly #sockets = new Set<Socket>();
   #isOver = false;
@@ -71,7 +72,7 @@ class Pool {
   }
 }
 
-/** The longest time without an answer to a new connection, in milliseconds. */
+/** Returns the longest gap between two responses on new connections, in milliseconds. */
 function longestGapMs(entries: readonly Entry[]): number {
   const answers = entries.filter(({ kind, failure }) => kind === "new" && failure === undefined);
   const times = answers.map(({ atMs, tookMs }) => atMs + tookMs).toSorted((a, b) => a - b);
@@ -100,7 +101,7 @@ async function update(order: "start-first" | "stop-first") {
     await Promise.all([direct.stop(), ingress.stop()]);
     pool.close();
   }
-  // at a published port the application ends a kept connection itself, perhaps while a request is on its way
+  // on a published port the application itself closes keep-alive connections, possibly during a request
   const cut = direct.failures.filter(({ isFirst }) => !isFirst);
   const lost = [...direct.failures.filter(({ isFirst }) => isFirst), ...ingress.failures];
   const gaps = { direct: longestGapMs(direct.entries), ingress: longestGapMs(ingress.entries) };
@@ -114,7 +115,7 @@ async function update(order: "start-first" | "stop-first") {
 const rounds = Array.from({ length: UPDATES }, (_, at) => at + 1);
 
 test.each(rounds)(
-  "an update that stops the old task first does not wait for open connections (%i)",
+  "a stop-first update of a single replica does not wait for open connections (round %i)",
   async () => {
     const { gaps } = await update("stop-first");
     expect(Math.max(gaps.direct, gaps.ingress)).toBeLessThan(DEFAULT_DRAIN_MS / 2);
@@ -123,7 +124,7 @@ test.each(rounds)(
 );
 
 test.each(rounds)(
-  "an update that starts the new task first loses no new connection, and no request through the ingress (%i)",
+  "a start-first update of a single replica fails no new connection and no request through the ingress (round %i)",
   async () => {
     expect((await update("start-first")).lost).toEqual([]);
   },

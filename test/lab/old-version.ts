@@ -1,4 +1,4 @@
-// Released versions of davit, built from this repository's own history. Kept in the cache that all labs share.
+// Builds released versions of davit from this repository's history, and keeps them in the cache that all labs share.
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ const ROOT = join(import.meta.dirname, "..", "..");
 const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
 const COMMITS = { "0.1.0": "ab41e1c", "0.2.0": "1ef3ebc" } as const;
 
-/** Path of the binary of a release. A variable such as OLD_DAVIT_0_2_0 names one that is there already. */
+/** Returns the path of a release's binary. A variable such as OLD_DAVIT_0_2_0 can point to an existing binary. */
 export async function buildOldVersion(version: keyof typeof COMMITS): Promise<string> {
   const variable = `OLD_DAVIT_${version.replaceAll(".", "_")}`;
   const given = process.env[variable];
@@ -22,7 +22,7 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
       `upgrades are tested from commit ${commit}, which this clone lacks: fetch the whole history (git fetch --unshallow), or name a binary of it with ${variable}`,
     );
   mkdirSync(CACHE, { recursive: true });
-  // two files of tests may need it at once
+  // use a unique folder, because two test files may build the same version at the same time
   const source = mkdtempSync(join(CACHE, `source-${commit}-`));
   try {
     await mustRun(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
@@ -38,7 +38,7 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
   return binary;
 }
 
-/** Whether all packages that it asks for are those of today, which are installed. */
+/** True if every package that the old source needs is installed in the same version today. */
 function hasItsPackages(source: string): boolean {
   const [then, now] = [source, ROOT].map((folder) => {
     const lock = JSON.parse(readFileSync(join(folder, "package-lock.json"), "utf8")) as Lock;

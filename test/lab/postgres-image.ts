@@ -1,4 +1,5 @@
-// An image with Debian's PostgreSQL that starts like the official one: it needs a password, and creates its database in an empty volume.
+// Builds an image with Debian's PostgreSQL that starts like the official image: it requires a password and creates its
+// database in an empty volume.
 
 import { join } from "node:path";
 import type { Lab } from "./lab.ts";
@@ -26,7 +27,7 @@ chown postgres "$PGDATA" /var/run/postgresql
 exec su -s /bin/sh postgres -c 'exec postgres -h 0.0.0.0'
 END`;
 
-/** Builds it on a host of its own, which installs from Debian's mirror. Gives the image's name. */
+/** Builds the image on a separate host, which installs from Debian's mirror. Returns the image's name. */
 export async function pushPostgres(lab: Lab): Promise<string> {
   await lab.add(HOST, "bare");
   await lab.on(HOST, BUILD);

@@ -1,4 +1,5 @@
-// When tasks without a health check get connections on real hosts: once they listen. Those that nobody can reach are ready after a while, and say why.
+// Tests readiness of tasks without a health check on real hosts. A task gets connections once it listens. An
+// unreachable task becomes ready after a timeout and reports why.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
@@ -20,7 +21,7 @@ afterAll(async () => {
   await cluster.down();
 });
 
-test("an application that takes ten seconds to listen loses no request in an update that starts its new tasks first", async () => {
+test("a start-first update fails no request for an application that needs ten seconds to start listening", async () => {
   const stack = new LabStack(cluster, "slow");
   const web = (tag: string): Readonly<Record<string, ServiceText>> => ({
     web: {
@@ -52,7 +53,7 @@ test("an application that takes ten seconds to listen loses no request in an upd
   await stack.remove();
 });
 
-test("a program that nobody can reach is ready after a minute and says why, and a worker on an image with ports after ten seconds", async () => {
+test("a task that listens only on loopback becomes ready after a minute with a warning, and a worker that never listens after ten seconds", async () => {
   const stack = new LabStack(cluster, "hidden");
   const sleep = { image: stack.image("v1"), stop_grace_period: "0s", command: ["sleep", "100000"] };
   const services = {
@@ -79,7 +80,7 @@ test("a program that nobody can reach is ready after a minute and says why, and 
   await stack.remove();
 });
 
-test("a port of expose replaces no task, and new tasks wait for it", async () => {
+test("adding a port to expose replaces no task, and new tasks wait until they listen on it", async () => {
   const stack = new LabStack(cluster, "exposed");
   const web = { image: stack.image("v1"), stop_grace_period: "0s" };
   await stack.mustDeploy({ web });
@@ -93,7 +94,7 @@ test("a port of expose replaces no task, and new tasks wait for it", async () =>
   await stack.remove();
 });
 
-test("a container that has just become ready calls itself by its service's address, and no link of the bridge is left as it came", async () => {
+test("a container that has just become ready reaches itself through its service address, and every bridge port is in hairpin mode", async () => {
   const stack = new LabStack(cluster, "self");
   await stack.mustDeploy({ web: { image: stack.image("v1"), ports: [`${PORT}:8080`] } });
   const [task] = await stack.tasks("web");

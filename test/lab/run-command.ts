@@ -1,4 +1,4 @@
-// Runs a program and gathers what it said. Nothing throws for an exit code: callers decide.
+// Runs a program and collects its output. `runCommand` never throws for an exit code; `mustRun` does.
 
 import { spawn } from "node:child_process";
 import { appendFileSync } from "node:fs";
@@ -8,18 +8,21 @@ export type CommandOptions = {
   readonly env?: Readonly<Record<string, string | undefined>>;
   readonly cwd?: string;
   readonly stdin?: string;
-  /** Kills it then; the exit code is 124 as from timeout(1). Default: two minutes. */
+  /** Kills the program after this time. The exit code is then 124, as with timeout(1). Default: two minutes. */
   readonly timeoutMs?: number;
-  /** Ctrl-C when it is aborted. */
+  /** Sends SIGINT (Ctrl-C) when aborted. */
   readonly interrupt?: AbortSignal;
-  /** SIGKILL when it is aborted. */
+  /** Sends SIGKILL when aborted. */
   readonly kill?: AbortSignal;
-  /** Called with each piece of its output as it comes, of both streams. */
+  /** Called with each chunk of stdout and stderr as it arrives. */
   readonly onOutput?: (text: string) => void;
 };
 
 const DEFAULT_TIMEOUT_MS = 120_000;
-/** A file that gets a line for each command and each wait, with its milliseconds: what a slow suite waits for. */
+/**
+ * An optional file that gets one line with the duration of each command and each wait. It shows where a slow suite
+ * spends its time.
+ */
 const TIMES = process.env["LAB_TIMES"];
 
 export function noteTime(what: string, tookMs: number): void {
@@ -27,7 +30,7 @@ export function noteTime(what: string, tookMs: number): void {
   appendFileSync(TIMES, `${Math.round(tookMs)}\t${what.replaceAll(/\s+/g, " ").slice(0, 200)}\n`);
 }
 
-/** Runs argv[0] with its arguments to its end. A program that cannot be started has exit code 127. */
+/** Runs a command until it exits. A program that cannot be started has exit code 127. */
 export function runCommand(argv: readonly [string, ...string[]], options: CommandOptions = {}): Promise<CommandResult> {
   const [program, ...rest] = argv;
   const started = performance.now();
@@ -64,7 +67,7 @@ export function runCommand(argv: readonly [string, ...string[]], options: Comman
   });
 }
 
-/** Its standard output, trimmed; throws with what it said when it did not end with 0. */
+/** Runs a command and returns its trimmed stdout. Throws with the output if the exit code is not 0. */
 export async function mustRun(argv: readonly [string, ...string[]], options: CommandOptions = {}): Promise<string> {
   const result = await runCommand(argv, options);
   if (result.exitCode !== 0) {

@@ -1,5 +1,6 @@
-// Every key that is handed to the engine, looked for inside the containers of real hosts; configs and hooks on their way there; and what an
-// engine cannot do, refused in words. What this machine or this engine cannot show is skipped by name, and named in docs/compose.md.
+// Tests on real hosts that every Compose key that is passed to Docker takes effect in the container. Also tests
+// configs, hooks, and the errors for options that an engine does not support. Keys that this machine or engine cannot
+// verify are skipped by name and listed in docs/compose.md.
 
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +23,7 @@ beforeAll(async () => {
   cluster = await sharedCluster(lab);
   folder = mkdtempSync(join(lab.directory, "compose-"));
   cpSync(FIXTURE, folder, { recursive: true });
-  // a block device without a disk behind it: limits can be set on it all the same
+  // create a block device without a real disk; I/O limits can still be set on it
   for (const node of cluster.nodes) await lab.on(node, "mknod /dev/davit0 b 254 0; mkdir -p /srv/davit-slave");
   hasUnifiedCgroups = (await lab.on("n1", "stat -fc %T /sys/fs/cgroup")).trim() === "cgroup2fs";
   const result = await deploy("--timeout", "60s");
@@ -44,7 +45,7 @@ async function taskOf(service: string): Promise<TaskView> {
   return task;
 }
 
-/** Output of a script in the service's container. */
+/** Runs a script in a service's container and returns its output. */
 async function inside(service: string, script: string): Promise<string> {
   const { node, containerId } = await taskOf(service);
   return (await lab.on(node ?? "", `docker exec -u 0 ${containerId} /bin/sh -c '${script}'`)).trim();
@@ -61,7 +62,7 @@ function sectionOf(docs: string): string {
   return /^## Keys that are not fully tested$(.*?)^## /ms.exec(docs)?.[1] ?? "";
 }
 
-test("every key with the verdict engine is looked for here, or named as not shown", () => {
+test("every Compose key that is passed to Docker has a lab test or is listed as untested", () => {
   const known = new Set([...SHOWN.flatMap(({ keys }) => keys.split(" ")), ...SHOWN_APART, ...Object.keys(UNSHOWN)]);
   const engineKeys = Object.entries(KEYS)
     .filter(
@@ -72,19 +73,22 @@ test("every key with the verdict engine is looked for here, or named as not show
   expect([...known].filter((key) => KEYS[`services.*.${key}`] === undefined)).toEqual([]);
 });
 
-describe("inside the container", () => {
-  test.each(SHOWN)("$keys took effect", async ({ service, look, inspect: isInspected, sees }) => {
-    const seen = await (isInspected === true ? inspect(service, look) : inside(service, look));
-    if (typeof sees === "string") expect(seen).toBe(sees);
-    else expect(seen).toMatch(sees);
-  });
+describe("Compose keys inside the container", () => {
+  test.each(SHOWN)(
+    "setting $keys in a Compose file takes effect in the container",
+    async ({ service, look, inspect: isInspected, sees }) => {
+      const seen = await (isInspected === true ? inspect(service, look) : inside(service, look));
+      if (typeof sees === "string") expect(seen).toBe(sees);
+      else expect(seen).toMatch(sees);
+    },
+  );
 
-  test("cap_drop took away what was dropped", async () => {
+  test("cap_drop removes a capability from the container, and cap_add adds one", async () => {
     const mask = Number.parseInt((await inside("box", "grep CapBnd /proc/1/status")).slice(-4), 16);
     expect([(mask >> 12) & 1, (mask >> 13) & 1]).toEqual([1, 0]);
   });
 
-  test("host and none are the node's own network, names and queues, or nothing but loopback", async () => {
+  test("host mode shares the node's network, IPC and UTS namespaces, and network_mode none leaves only loopback", async () => {
     const { node = "" } = await taskOf("host");
     expect(await inside("host", "hostname")).toBe((await lab.on(node, "hostname")).trim());
     expect(await inside("host", "ip addr")).toContain(lab.ip(node));
@@ -95,7 +99,7 @@ describe("inside the container", () => {
     expect(await inside("alone", "ls /sys/class/net | cat")).toBe("lo");
   });
 
-  test("block I/O limits stand on the device that they name", async () => {
+  test("block I/O limits apply to the device that they name", async () => {
     if (hasUnifiedCgroups) {
       const limits = await inside("limits", "cat /sys/fs/cgroup/io.max");
       return expect(limits).toMatch(/254:0 rbps=12582912 wbps=1048576 riops=120 wiops=30/);
@@ -105,7 +109,7 @@ describe("inside the container", () => {
       expect(await inside("limits", `cat /sys/fs/cgroup/blkio/blkio.throttle.${file}_device`)).toBe(`254:0 ${rate}`);
   });
 
-  test("blkio_config.weight and weight_device reach the engine", async ({ skip }) => {
+  test("blkio_config.weight and weight_device are passed to Docker", async ({ skip }) => {
     expect(UNSHOWN_IN_DOCS).toContain("`blkio_config.weight`");
     if (hasUnifiedCgroups) skip("the unified hierarchy weighs block I/O where the kernel has a scheduler for it");
     const weights = await inspect("limits", "{{.HostConfig.BlkioWeight}} {{json .HostConfig.BlkioWeightDevice}}");
@@ -113,12 +117,12 @@ describe("inside the container", () => {
     expect(weights).toBe('300 [{"Path":"/dev/davit0","Weight":400}]');
   });
 
-  test("device_cgroup_rules allow a device that is not there yet", async ({ skip }) => {
+  test("device_cgroup_rules allow access to a device that does not exist yet", async ({ skip }) => {
     if (hasUnifiedCgroups) skip("the unified hierarchy keeps device rules in the kernel alone");
     expect(await inside("limits", "cat /sys/fs/cgroup/devices/devices.list")).toContain("c 42:* rwm");
   });
 
-  test("mem_swappiness and oom_kill_disable reach the control group", async ({ skip }) => {
+  test("mem_swappiness and oom_kill_disable are set in the container's cgroup", async ({ skip }) => {
     if (hasUnifiedCgroups) skip("the unified hierarchy has neither");
     const shop = new LabStack(cluster, "oom");
     await shop.mustDeploy({
@@ -132,14 +136,14 @@ describe("inside the container", () => {
   });
 
   for (const [key, why] of Object.entries(UNSHOWN)) {
-    test(`${key} took effect`, ({ skip }) => {
+    test(`setting ${key} in a Compose file takes effect in the container`, ({ skip }) => {
       expect(UNSHOWN_IN_DOCS).toContain(`\`${key}\``);
       skip(why);
     });
   }
 });
 
-describe("what the engine of a node cannot do", () => {
+describe("options that a node's Docker engine does not support", () => {
   test.each([
     [
       "annotations",
@@ -155,17 +159,20 @@ describe("what the engine of a node cannot do", () => {
     ["gpus", { gpus: "all" }, /could not select device driver/],
     ["storage_opt", { storage_opt: { size: "1g" } }, /storage-opt is supported only for overlay over xfs/],
     ["a runtime that is not there", { runtime: "nope" }, /[Uu]nknown runtime specified nope/],
-  ])("%s ends the attempt with the reason, and the command with an error", async (_, keys, words) => {
-    const shop = new LabStack(cluster, "lacks");
-    const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);
-    expect(result.exitCode).not.toBe(0);
-    await shop.untilReason("web", words);
-    await shop.remove();
-  });
+  ])(
+    "an option that Docker cannot apply (%s) fails the attempt with the reason, and the deploy exits with an error",
+    async (_, keys, words) => {
+      const shop = new LabStack(cluster, "lacks");
+      const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);
+      expect(result.exitCode).not.toBe(0);
+      await shop.untilReason("web", words);
+      await shop.remove();
+    },
+  );
 });
 
-describe("files that travel with the stack", () => {
-  test("are in the container with the owner and mode that were asked for, and cannot be written", async () => {
+describe("configs and bind mounts", () => {
+  test("configs appear in the container with the requested owner and mode, and are read-only", async () => {
     expect(await inside("box", "cat /site /srv/site.conf")).toBe("listen 8080;\nlisten 8080;");
     expect(await inside("box", "stat -c %a:%u:%g /site /run/note; cat /run/note")).toBe(
       "444:0:0\n440:103:104\nfor nobody",
@@ -173,12 +180,12 @@ describe("files that travel with the stack", () => {
     expect(await inside("box", "echo x > /srv/site.conf || true; cat /srv/site.conf")).toBe("listen 8080;");
   });
 
-  test("a directory that a bind names is made on the node", async () => {
+  test("a missing source directory of a bind mount is created on the node", async () => {
     const { node = "" } = await taskOf("box");
     expect(await lab.on(node, "stat -c %F /srv/davit-made")).toContain("directory");
   });
 
-  test("a changed config replaces the tasks that mount it and no other, on all nodes, and the old contents go", async () => {
+  test("a changed config replaces only the tasks that mount it, on all nodes, and removing the stack deletes its content from the nodes", async () => {
     const shop = new LabStack(cluster, "conf");
     const text = (contents: string): string =>
       JSON.stringify({
@@ -209,7 +216,7 @@ describe("files that travel with the stack", () => {
     });
   });
 
-  test("are there for an attempt that begins while no coordinator is there, after the host's reboot", async () => {
+  test("a container has its configs when its host reboots while the coordinator is down", async () => {
     const { node = "", containerId } = await taskOf("box");
     await cluster.coordinator.stop();
     await lab.reboot(node);
@@ -227,14 +234,14 @@ describe("files that travel with the stack", () => {
 });
 
 describe("hooks", () => {
-  test("post_start ran as it was asked to, and pre_stop ran before the stop", async () => {
+  test("a post_start hook runs with its configured options, and a pre_stop hook runs before the container stops", async () => {
     expect(await inside("box", "cat /scratch/hook")).toBe("hook 0 /etc");
     const { node = "" } = await taskOf("box");
     await cluster.coordinator.must(["service", "scale", "keys_box=0"]);
     expect(await lab.on(node, "cat /var/lib/docker/volumes/keys_data/_data/log")).toMatch(/stopped/);
   });
 
-  test("a post_start that fails ends the attempt with what it said", async () => {
+  test("a failing post_start hook fails the attempt with its exit code and output", async () => {
     const shop = new LabStack(cluster, "hook");
     const web = { image: shop.image("v1"), post_start: [{ command: ["/bin/sh", "-c", "echo no seed; exit 9"] }] };
     const result = await shop.deploy({ web }, ["--timeout", "8s"]);
@@ -244,7 +251,7 @@ describe("hooks", () => {
   });
 });
 
-test("deploy --build has the user's own docker build and push the image, and the nodes run what it built", async () => {
+test("deploy --build builds and pushes the image with the user's docker command, and the nodes run the result", async () => {
   const shop = new LabStack(cluster, "built");
   const image = `${lab.registry}/built:v1`;
   const context = mkdtempSync(join(lab.directory, "build-"));
@@ -258,7 +265,7 @@ test("deploy --build has the user's own docker build and push the image, and the
     "x-davit": { health: { http: { port: 8080, path: "/" } } },
   };
   writeFileSync(join(context, "compose.yaml"), JSON.stringify({ services: { web } }));
-  // the user's engine is that of a host here, which has the files at the same path
+  // in this test the user's Docker engine is on a lab host, which has the files at the same path
   writeFileSync(join(context, "docker"), `#!/bin/sh\nexec ssh -F ${lab.directory}/ssh/config n1 docker "$@"\n`, {
     mode: 0o755,
   });
@@ -279,7 +286,7 @@ test("deploy --build has the user's own docker build and push the image, and the
   rmSync(context, { recursive: true, force: true });
 });
 
-test("a Compose file whose config is not there, or is too large, names it with its line", async () => {
+test("a deploy reports a missing or oversized config with its line in the Compose file", async () => {
   writeFileSync(
     join(folder, "wrong.yaml"),
     "services: {web: {image: x, configs: [a, b]}}\nconfigs:\n  a: {file: ./nope}\n  b: {file: ./big}\n",

@@ -1,5 +1,6 @@
-// A database and its application share a password on real hosts. It is changed while both run, is there after a reboot without the coordinator,
-// and is found nowhere but in the memory of the nodes that need it.
+// Tests secrets on real hosts with a database and an application that share a password. The password is changed while
+// both run and survives a reboot without the coordinator. Its plain text must appear only in the memory of the nodes
+// that need it.
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -23,7 +24,7 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** An image with Redis, and a shell to start it. */
+/** Pushes an image with Redis and a shell to start it. */
 async function pushRedis(): Promise<string> {
   const root = mkdtempSync(join(lab.directory, "redis-"));
   const copy = (from: string, to = from): void => {
@@ -32,7 +33,7 @@ async function pushRedis(): Promise<string> {
   };
   const busybox = (await mustRun(["which", "busybox"])).trim();
   for (const name of ["sh", "cat", "ls", "sleep"]) copy(busybox, `/bin/${name}`);
-  // Debian has the server as the checker of its files, which are one program
+  // in Debian, redis-server is the same program as redis-check-rdb
   copy("/usr/bin/redis-check-rdb", "/bin/redis-server");
   copy("/usr/bin/redis-cli", "/bin/redis-cli");
   const libraries = await mustRun(["ldd", "/usr/bin/redis-check-rdb", "/usr/bin/redis-cli"]);
@@ -43,7 +44,7 @@ async function pushRedis(): Promise<string> {
   return `${lab.registry}/redis:v1`;
 }
 
-/** The password comes to the server on its standard input: arguments and files would tell it. */
+/** Passes the password to the server on stdin, because an argument or a file would expose it. */
 const START = `exec redis-server - <<END
 requirepass $$(cat /run/secrets/db)
 dir /data
@@ -86,13 +87,13 @@ async function deploy(password: string): Promise<string> {
   return await cluster.coordinator.must(["deploy"], { cwd: folder });
 }
 
-/** What an application gets from its database. */
+/** Runs a Redis command from the application's container and returns the reply. */
 async function ask(...words: readonly string[]): Promise<string> {
   const argv = ["service", "exec", "shop_app", "--", "redis-cli", "-h", "db", ...words];
   return (await cluster.coordinator.cli(argv)).stdout.trim();
 }
 
-test("a database and its application share a password that changes while both run", async () => {
+test("a database and its application share a secret password, and a redeploy changes it for both", async () => {
   const { coordinator } = cluster;
   writeFileSync(join(folder, "compose.yaml"), composeFile());
   await coordinator.must(["secret", "create", "shared", "-"], { stdin: SHARED });
@@ -112,7 +113,7 @@ test("a database and its application share a password that changes while both ru
   expect(`${stale.stdout}${stale.stderr}`).toMatch(/WRONGPASS|NOAUTH/);
 });
 
-test("a node that restarts without the coordinator has its secrets, and another one never gets them", async () => {
+test("a node that reboots without the coordinator still has its secrets, and a node that does not need them never gets them", async () => {
   const { coordinator } = cluster;
   await coordinator.stop();
   await lab.reboot("n1");
@@ -128,7 +129,7 @@ test("a node that restarts without the coordinator has its secrets, and another 
   expect(await lab.on("n2", "ls /run/davit/secrets /var/lib/davit/secrets 2>/dev/null | wc -l")).toBe("0");
 });
 
-test("planted values are in no log, event, answer, process list, file of a node or file of the coordinator", async () => {
+test("secret values appear in no log, event, API response or process list, and in none of davit's files on nodes or the coordinator", async () => {
   const { coordinator } = cluster;
   const said = [
     await coordinator.must(["stack", "config", "--explain"], { cwd: folder }),
@@ -152,7 +153,7 @@ test("planted values are in no log, event, answer, process list, file of a node 
     ["grep", "-rlaF", ...values.flatMap((value) => ["-e", value]), ...more].join(" ");
   expect((await runCommand(["sh", "-c", finding(forms, coordinator.dataDir)])).stdout).toBe("");
   const folders = "/etc /var /root /home /opt /usr/local";
-  // the engine keeps the variables of containers in files of its own: docs/secrets.md says so
+  // Docker stores container environment variables in its own files, as docs/secrets.md documents
   const ofEngine = ["--exclude=config.v2.json", "--exclude=meta.db"];
   for (const node of cluster.nodes) {
     const found = await lab.on(node, `${finding(forms, ...ofEngine, folders)}; ${finding([SHARED], folders)}; true`);

@@ -1,4 +1,5 @@
-// Services on three real hosts, driven by the command line and checked on the engines: what a user does every day, and what goes wrong on such a day.
+// Tests everyday service operations and their common failures on three real hosts. The tests act through the CLI and
+// verify the results with Docker.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ServiceDetailView } from "../../src/contract/services.ts";
@@ -25,7 +26,7 @@ function stack(name: string): LabStack {
 const HTTP = { health: { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" } };
 
 describe("everyday changes", () => {
-  test("a stack of replicated and global services runs where the plan says, answers on its ports, and is removed without a trace", async () => {
+  test("a stack of replicated and global services spreads over all nodes, responds on its published ports, and leaves no container when removed", async () => {
     const shop = stack("day");
     await shop.mustDeploy({
       web: { image: shop.image("v1"), ports: ["8080:8080"], deploy: { replicas: 6 }, "x-davit": HTTP },
@@ -47,7 +48,7 @@ describe("everyday changes", () => {
     await untilNoContainer("day");
   });
 
-  test("a deploy of the same file touches no container and emits no event", async () => {
+  test("deploying the same file again replaces no container and emits no service event", async () => {
     const shop = stack("same");
     const services = { web: { image: shop.image("v1"), deploy: { replicas: 2 } } };
     await shop.mustDeploy(services);
@@ -60,7 +61,7 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("a dry run lists the events that the deploy then emits, and changes nothing itself", async () => {
+  test("a dry run lists the events that the real deploy then emits, and changes nothing", async () => {
     const shop = stack("dry");
     const services = { web: { image: shop.image("v1") }, db: { image: shop.image("v1"), volumes: ["data:/data"] } };
     const planned = JSON.parse((await shop.deploy(services, ["--dry-run", "--json"], ["data"])).stdout) as DeployView;
@@ -74,7 +75,7 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("scaling, a rolling update and a rollback change what the pages say and leave other services alone", async () => {
+  test("scaling, a rolling update and a rollback change the service's tasks and leave other services untouched", async () => {
     const shop = stack("roll");
     const other = { image: shop.image("v1") };
     const web = (tag: string) => ({
@@ -100,13 +101,13 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("draining a node empties it, and activating it lets it have tasks again", async () => {
+  test("draining a node moves all its tasks away, and activating it allows new tasks again", async () => {
     const shop = stack("drain");
     await shop.mustDeploy({ web: { image: shop.image("v1"), deploy: { replicas: 3 } } });
     await cluster.coordinator.must(["node", "drain", "n2"]);
     expect((await shop.containers("web")).get("n2")).toEqual([]);
     expect([...(await shop.containers("web")).values()].flat().length).toBe(3);
-    // a deploy while the node drains goes to the others
+    // a deploy during the drain uses only the other nodes
     await shop.mustDeploy({ web: { image: shop.image("v2"), deploy: { replicas: 4 } } });
     expect((await shop.containers("web")).get("n2")).toEqual([]);
     await cluster.coordinator.must(["node", "activate", "n2"]);
@@ -115,7 +116,7 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("logs come from all replicas, exec runs in one and passes its exit code on", async () => {
+  test("service logs shows all replicas, and service exec passes on stdin, output and the exit code", async () => {
     const shop = stack("logs");
     await shop.mustDeploy({ web: { image: shop.image("v1"), deploy: { replicas: 3 } } });
     const logs = await cluster.coordinator.must(["service", "logs", "logs_web"]);
@@ -135,7 +136,7 @@ describe("everyday changes", () => {
     await shop.remove();
   });
 
-  test("a container keeps its limits, environment, user and address, and its engine never restarts it by itself", async () => {
+  test("a container gets its configured limits, environment and address, and has no Docker restart policy", async () => {
     const shop = stack("opts");
     await shop.mustDeploy({
       web: {
@@ -170,8 +171,8 @@ describe("everyday changes", () => {
   });
 });
 
-describe("what goes wrong with a service", () => {
-  test("an image that does not exist is named with its node, and the command ends with an error", async () => {
+describe("service failures", () => {
+  test("deploying an image that does not exist fails with an error that names the image", async () => {
     const shop = stack("noimage");
     const result = await shop.deploy({ web: { image: shop.image("nosuchtag") } }, ["--timeout", "8s"]);
     expect(result.exitCode).not.toBe(0);
@@ -180,7 +181,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a container that exits at once is tried again with growing waits, with its exit code and last output kept", async () => {
+  test("a container that exits immediately is retried with backoff, and its task shows the exit code", async () => {
     const shop = stack("exits");
     const result = await shop.deploy({ web: { image: shop.image("bad") } }, ["--timeout", "8s"]);
     expect(result.exitCode).not.toBe(0);
@@ -191,7 +192,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a container that ends well again and again ends the command with what to write, long before the timeout", async () => {
+  test("a deploy fails early with a hint to set restart: on-failure if a container repeatedly exits with code 0", async () => {
     const shop = stack("once");
     const result = await shop.deploy({ setup: { image: shop.image("v1"), command: ["/bin/sh", "-c", "echo done"] } });
     expect(result.exitCode).not.toBe(0);
@@ -203,7 +204,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("an update that never becomes healthy pauses with the probe's answer, and the old tasks go on", async () => {
+  test("an update that never becomes healthy pauses and shows the probe's response, and the remaining old task keeps running", async () => {
     const shop = stack("sick");
     const web = (tag: string) => ({
       image: shop.image(tag),
@@ -221,7 +222,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a failed update with failure action rollback goes back by itself", async () => {
+  test("a failed update with failure_action rollback is rolled back automatically", async () => {
     const shop = stack("back");
     const web = (tag: string) => ({
       image: shop.image(tag),
@@ -237,12 +238,12 @@ describe("what goes wrong with a service", () => {
     expect(result.exitCode).toBe(6);
     expect(result.stderr).toContain("rolled back to version 1");
     expect([...(await shop.containers("web")).values()].flat().length).toBe(2);
-    // what is asked for next is judged by itself
+    // the earlier failure must not fail the next command
     await cluster.coordinator.must(["service", "scale", "back_web=3"]);
     await shop.remove();
   });
 
-  test("a container that ignores SIGTERM is killed after its grace", async () => {
+  test("a container that ignores SIGTERM is killed after its grace period", async () => {
     const shop = stack("stubborn");
     await shop.mustDeploy({
       web: { image: shop.image("v1"), environment: { WEB_IGNORE_TERM: "1" }, stop_grace_period: "2s" },
@@ -253,7 +254,7 @@ describe("what goes wrong with a service", () => {
     await untilNoContainer("stubborn");
   });
 
-  test("a port that something else has on every host, 22 included, is refused with the reason, and the command ends", async () => {
+  test("a deploy that publishes a port in use on every host, such as 22, fails with the reason in both ingress and host mode", async () => {
     const shop = stack("port");
     const result = await shop.deploy({ web: { image: shop.image("v1"), ports: ["22:8080"] } }, ["--timeout", "30s"]);
     expect(result.exitCode).toBe(4);
@@ -266,7 +267,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a port that one host listens on, be it on loopback only, is refused by that host's name; at an address it opens nothing else", async () => {
+  test("a deploy is refused if one host uses the published port, even on loopback, and a port published on 127.0.0.1 is closed from outside", async () => {
     const shop = stack("local");
     const listen = `my $s = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => 5432, Listen => 1) or die; sleep 600`;
     await lab.on("n2", `systemd-run --unit=squatter --quiet perl -MIO::Socket::INET -e '${listen}'`);
@@ -289,7 +290,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a service that fits nowhere says why by frequency, and runs once a node has what it asks for", async () => {
+  test("an unschedulable service reports how many nodes lack its label, and runs once a node has it", async () => {
     const shop = stack("nowhere");
     const web = { image: shop.image("v1"), deploy: { placement: { constraints: ["node.labels.disk==ssd"] } } };
     const result = await shop.deploy({ web }, ["--timeout", "30s"]);
@@ -301,7 +302,7 @@ describe("what goes wrong with a service", () => {
     await cluster.coordinator.must(["node", "label", "n3", "disk-"]);
   });
 
-  test("of two deploys at once each is applied whole, and the last one is what runs", async () => {
+  test("two concurrent deploys of a stack end with all tasks on one of the two versions", async () => {
     const shop = stack("twice");
     const results = await Promise.all(
       ["v1", "v2"].map((tag) =>
@@ -320,7 +321,7 @@ describe("what goes wrong with a service", () => {
     await shop.remove();
   });
 
-  test("a wrong Compose file changes nothing and names every problem with its line", async () => {
+  test("a deploy of an invalid Compose file fails and reports every problem", async () => {
     const result = await stack("wrong").deploy({ web: { imagee: "x", ports: ["99999:1"] } });
     expect(result.exitCode).toBe(2);
     expect(result.stderr).toMatch(/did you mean image/);
@@ -334,7 +335,7 @@ async function versions(shop: LabStack): Promise<readonly string[]> {
   return pages.map((page) => /version=(\w+)/.exec(page)?.[1] ?? page).sort();
 }
 
-/** Agents remove the containers of a removed stack just after the command has ended. */
+/** Waits until a removed stack has no containers. Agents remove them shortly after the command has returned. */
 function untilNoContainer(stackName: string): Promise<number> {
   return waitUntil(`no container of ${stackName} is left`, 10_000, async () => {
     const lists = await Promise.all(

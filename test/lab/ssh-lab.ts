@@ -1,4 +1,4 @@
-// What the SSH tests need of the lab: bare hosts of their own, and a join with everything filled in.
+// Provides helpers for the SSH tests: fresh bare hosts, and a join with default inputs.
 
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { testLab } from "./lab.ts";
 
 export const lab = testLab();
 
-/** A bare host, new: whatever an earlier test left is gone. Gives its address. */
+/** Creates a fresh bare host, replacing any host of that name from an earlier test. Returns its address. */
 export async function newHost(name: string): Promise<string> {
   await lab.prepare();
   await lab.run("up", "0");
@@ -29,14 +29,14 @@ export function userKey(): string {
   return readFileSync(lab.identityPath, "utf8");
 }
 
-/** Root with the lab's key; an unknown host key is accepted, for each host is new. */
+/** Returns root access with the lab's key. Unknown host keys are accepted, because every host is new. */
 export function userAccess(host: string): UserAccess {
   return { user: "root", host, port: 22, identities: [userKey()], jump: [], knownHosts: [], acceptNewHostKey: true };
 }
 
 let binary: Promise<Binary> | undefined;
 
-/** The built agent: DAVIT_BINARY, or what the build made. */
+/** Returns the agent binary from DAVIT_BINARY, or else from the build output. */
 export async function agentBinary(): Promise<PackableBinary> {
   const path = process.env["DAVIT_BINARY"] ?? new URL("../../dist/davit-linux-x64", import.meta.url).pathname;
   binary ??= packBinary(path);
@@ -48,7 +48,7 @@ export const clusterKey = createKeyPair("cluster").privateKey;
 export const handshakeLimits = new HandshakeLimits();
 const CLUSTER_ID = "c".repeat(25);
 
-/** A join with everything filled in; `request` and `report` are what tests change. */
+/** Joins a host with default inputs. Tests override only `request` and `report`. */
 export async function join(
   request: Partial<JoinInput["request"]> & { readonly host: string },
   report: (progress: StepProgress) => void = () => undefined,
@@ -72,7 +72,7 @@ export async function join(
   });
 }
 
-/** What a join reported as its outcome, by step. */
+/** Joins a host and returns the final state of each step. */
 export async function outcomesOf(request: Parameters<typeof join>[0]): Promise<Readonly<Record<string, string>>> {
   const outcomes: Record<string, string> = {};
   await join(request, ({ step, state }) => {
@@ -81,7 +81,7 @@ export async function outcomesOf(request: Parameters<typeof join>[0]): Promise<R
   return outcomes;
 }
 
-/** Whether a control stream to the agent of `target` opens through the node `via`. */
+/** Returns whether a control stream to the agent of `target` can be opened through the node `via`. */
 export async function opensSessionVia(links: NodeLinks, target: NodeTarget, via: NodeTarget): Promise<boolean> {
   const stream = await links.control(target, via).catch(() => undefined);
   stream?.close("done");

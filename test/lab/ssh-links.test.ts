@@ -1,4 +1,4 @@
-// The coordinator's connections to real nodes on a slow line, and through each other.
+// Tests the coordinator's SSH connections to real nodes: over a slow link, and relayed through another node.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
@@ -7,7 +7,7 @@ import { SshHostShell } from "../../src/ssh/host-shell.ts";
 import { NodeLinks, type NodeTarget } from "../../src/ssh/node-links.ts";
 import { clusterKey, handshakeLimits, join, lab, newHost, userKey, opensSessionVia } from "./ssh-lab.ts";
 
-/** A heartbeat every 2 s and a lease of 6 s leave this much for one round trip. */
+/** With a heartbeat every 2 s and a lease of 6 s, one round trip may take this long. */
 const MAX_ROUND_TRIP_MS = 2_000;
 const links = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
 const nodes: NodeTarget[] = [];
@@ -47,7 +47,7 @@ async function shellOn(node: NodeTarget, keepAlive: KeepAlive): Promise<SshHostS
   return new SshHostShell(connection, { rootAccess: "is-root" });
 }
 
-test("four uploads at once on a slow line leave the control connection responsive", async () => {
+test("four concurrent uploads on a slow link leave the control connection responsive", async () => {
   const node = nodeAt(0);
   await lab.shape(node.name, 40, 5, 1);
   const bulk = await shellOn(node, BULK_KEEP_ALIVE);
@@ -72,7 +72,7 @@ test("four uploads at once on a slow line leave the control connection responsiv
   await Promise.all([bulk.close(), control.close()]);
 });
 
-test("a node is reached through another one, with its own host key checked", async () => {
+test("the coordinator reaches a node through another node, and verifies the target's own host key", async () => {
   const stream = await links.control(nodeAt(1), nodeAt(0));
   const frame = await new Promise((resolve) => stream.onFrame(resolve));
   expect(frame).toMatchObject({ type: "challenge" });
@@ -80,14 +80,14 @@ test("a node is reached through another one, with its own host key checked", asy
   expect(await opensSessionVia(links, { ...nodeAt(1), hostKey: nodeAt(0).hostKey }, nodeAt(0))).toBe(false);
 });
 
-test("a node that is cut from the others is not reachable through them", async () => {
+test("a node that is cut off from the other nodes is not reachable through them", async () => {
   await lab.cut("linkb");
   expect(await opensSessionVia(links, nodeAt(1), nodeAt(0))).toBe(false);
   await lab.heal();
   expect(await opensSessionVia(links, nodeAt(1), nodeAt(0))).toBe(true);
 });
 
-test("a node whose link is cut ends its control stream within a lease and a second", async () => {
+test("the control stream to a node closes within 7.5 s after the node's link is cut", async () => {
   const stream = await links.control(nodeAt(1));
   stream.onFrame(() => undefined);
   const ended = new Promise<string>((resolve) => stream.onClose(resolve));

@@ -1,4 +1,4 @@
-// Compose texts for lab tests and what is asked about them: of the command line, and of the engines themselves.
+// Deploys Compose stacks for lab tests, and reads their state from davit and directly from Docker.
 
 import type { TaskView } from "../../src/contract/tasks.ts";
 import { type Cluster, waitUntil } from "./cluster.ts";
@@ -7,10 +7,10 @@ import type { CommandResult } from "./run-command.ts";
 const WAIT_MS = 120_000;
 
 export type ServiceText = Readonly<Record<string, unknown>>;
-/** Names of plain volumes, or what the file says of each. */
+/** Names of plain volumes, or the Compose definition of each volume. */
 type VolumeTexts = readonly string[] | Readonly<Record<string, unknown>>;
 
-/** A stack in a cluster, driven as a user would. Compose files are JSON, which is YAML. */
+/** A stack in a cluster, managed as a user would. Its Compose files are written as JSON, which is valid YAML. */
 export class LabStack {
   readonly cluster: Cluster;
   readonly name: string;
@@ -24,7 +24,7 @@ export class LabStack {
     return `${this.cluster.lab.registry}/web:${tag}`;
   }
 
-  /** Deploys and gives what the command said, whatever its exit code. */
+  /** Deploys the stack and returns the command's result, whatever the exit code. */
   deploy(
     services: Readonly<Record<string, ServiceText>>,
     more: readonly string[] = [],
@@ -38,19 +38,19 @@ export class LabStack {
     return this.cluster.coordinator.cli(["deploy", "-f", "-", "--name", this.name, ...more], { stdin: text });
   }
 
-  /** Deploys; throws unless all became healthy. */
+  /** Deploys the stack. Throws unless all services become healthy. */
   async mustDeploy(services: Readonly<Record<string, ServiceText>>, volumes: VolumeTexts = []): Promise<void> {
     const result = await this.deploy(services, [], volumes);
     if (result.exitCode !== 0)
       throw new Error(`deploy ${this.name}: exit code ${result.exitCode}: ${result.stderr}${result.stdout}`);
   }
 
-  /** Tasks of a service, live ones unless `all`. */
+  /** Returns a service's live tasks, or all its tasks if `all` is true. */
   tasks(service: string, all = false): Promise<readonly TaskView[]> {
     return this.cluster.coordinator.get(`/v1/services/${this.name}_${service}/tasks${all ? "?all=true" : ""}`);
   }
 
-  /** Ids of running containers by node, as the engines say. */
+  /** Returns the IDs of a service's running containers by node, as listed by Docker. */
   async containers(
     service: string,
     nodes: readonly string[] = this.cluster.nodes,
@@ -63,7 +63,7 @@ export class LabStack {
     return found;
   }
 
-  /** Waits until the engines of `nodes` together run so many containers of a service; says how long it took, in milliseconds. */
+  /** Waits until `nodes` together run `count` containers of a service. Returns the elapsed milliseconds. */
   untilRunning(
     service: string,
     count: number,
@@ -76,7 +76,10 @@ export class LabStack {
     });
   }
 
-  /** As `untilRunning`, and until the coordinator knows these very containers as healthy: commands go by what it knows. */
+  /**
+   * Like `untilRunning`, but also waits until the coordinator lists these same containers as healthy, because commands
+   * rely on its state.
+   */
   untilHealthy(service: string, count: number, nodes: readonly string[] = this.cluster.nodes): Promise<number> {
     return waitUntil(`${count} containers of ${service} are known as healthy`, WAIT_MS, async () => {
       const ids = [...(await this.containers(service, nodes)).values()].flat();
@@ -87,7 +90,7 @@ export class LabStack {
     });
   }
 
-  /** Waits until a task gives such a reason. A task that is tried again has none while an attempt starts. */
+  /** Waits until a task's reason matches `words`. A retried task has no reason while an attempt is starting. */
   untilReason(service: string, words: RegExp): Promise<number> {
     return waitUntil(`a task of ${service} says ${words}`, WAIT_MS, async () =>
       (await this.tasks(service)).some(({ reason }) => words.test(reason)),
@@ -99,13 +102,13 @@ export class LabStack {
   }
 }
 
-/** A page of one task, asked by its own host at its own address: no balancing stands between. */
+/** Fetches a page from a task's own address, on the task's host, which bypasses load balancing. */
 export async function fetchTaskPage(cluster: Cluster, { name, node, address }: TaskView, path = "/"): Promise<string> {
   if (node === undefined || address === undefined) throw new Error(`${name} has no node or address yet`);
   return await cluster.lab.on(node, `curl -sS --max-time 5 'http://${address}:8080${path}'`);
 }
 
-/** A page of a host, as any user of the network sees it. */
+/** Fetches a page from a host's port, as an external client would. */
 export async function fetchPage(cluster: Cluster, node: string, port: number, path = "/"): Promise<string> {
   const answer = await fetch(`http://${cluster.lab.ip(node)}:${port}${path}`, { signal: AbortSignal.timeout(3_000) });
   return await answer.text();

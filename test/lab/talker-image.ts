@@ -1,4 +1,5 @@
-// The image of test/lab/apps/talker.ts: the server compiled into one file, with what it needs of the C library beside it.
+// Builds the image of test/lab/apps/talker.ts: the server compiled into one executable, plus the shared libraries that
+// it needs.
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -7,7 +8,7 @@ import { mustRun } from "./run-command.ts";
 
 const SOURCE = join(import.meta.dirname, "apps", "talker.ts");
 
-/** Pushes talker:v1 … to the lab's registry; gives the image's name without its tag. */
+/** Pushes one talker image per version to the lab's registry. Returns the image name without a tag. */
 export async function pushTalker(lab: Lab, versions: readonly string[]): Promise<string> {
   const folder = mkdtempSync(join(lab.directory, "talker-"));
   try {

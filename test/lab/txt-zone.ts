@@ -1,4 +1,5 @@
-// A DNS zone of TXT records as files, its server, and the program that puts records into it, as a user would write it for their provider.
+// Provides a DNS server for TXT records that are stored as files, and an ACME DNS hook that writes them. The hook is
+// like one that a user would write for their DNS provider.
 
 import { createSocket } from "node:dgram";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -7,17 +8,17 @@ import { decode, encode } from "dns-packet";
 import type { Lab } from "./lab.ts";
 
 const DNS_PORT = 53;
-/** AA: the server speaks for the zone. */
+/** The AA flag, which marks an authoritative answer. */
 const AUTHORITATIVE = 1 << 10;
 
 export type TxtZone = {
-  /** For --acme-dns-hook. */
+  /** The hook's path, for --acme-dns-hook. */
   readonly hook: string;
-  /** Answers from now on, at port 53 of the lab's gateway, which every host of it reaches. */
+  /** Starts serving on port 53 of the lab's gateway, which every lab host can reach. */
   readonly serve: () => Promise<void>;
-  /** What the hook was called with, in order: "present NAME VALUE". */
+  /** Returns the arguments of each hook call in order, such as "present NAME VALUE". */
   readonly calls: () => readonly string[];
-  /** From now on the hook fails with this text, or works again. */
+  /** Makes the hook fail with this text, or work again if the text is undefined. */
   readonly fail: (text: string | undefined) => void;
   readonly close: () => void;
 };

@@ -1,4 +1,5 @@
-// Usage on real hosts, compared with a known load: a busy loop under a CPU limit, a file in memory, and counted downloads.
+// Tests resource usage reporting on real hosts against a known load: a busy loop under a CPU limit, a file in memory,
+// and a fixed number of downloads.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { UsageHistoryView, UsageView } from "../../src/contract/usage.ts";
@@ -39,7 +40,10 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** Runs davit top until its figures pass the check: on a busy machine, a loop does not get its whole limit in every second. */
+/**
+ * Runs davit top until its output passes the check. On a busy machine, a loop does not get its full CPU limit in every
+ * second.
+ */
 async function topWhen(what: string, check: (usage: UsageView) => boolean | Promise<boolean>): Promise<UsageView> {
   const seen: UsageView[] = [];
   await waitUntil(what, 90_000, async () => {
@@ -55,7 +59,7 @@ async function download(path: string): Promise<number> {
   return (await answer.bytes()).length;
 }
 
-test("CPU and memory of tasks are those of their load, and add up to their service", async () => {
+test("davit top shows the CPU and memory that tasks really use, and sums them per service", async () => {
   const busyIn = ({ tasks }: UsageView) => tasks.filter(({ name }) => name.startsWith("load_busy"));
   const usage = await topWhen(
     "both loops use their limit",
@@ -89,7 +93,7 @@ test("downloads through the ingress count as traffic of the task and the node, a
   for (let count = 0; count < 20; count++) await download("/large");
   await waitUntil("20 MiB are counted", 30_000, async () => Math.min(...(await since())) >= 20);
   process.stdout.write(`MiB sent by task and node: ${(await since()).join(", ")}\n`);
-  // headers and repeated packets count too, but nothing counts twice
+  // headers and retransmissions count too, but no byte is counted twice
   expect(Math.max(...(await since()))).toBeLessThan(30);
 
   await topWhen("one request in two fails, and the other sends a MiB", async ({ services }) => {
@@ -100,7 +104,7 @@ test("downloads through the ingress count as traffic of the task and the node, a
   });
 });
 
-test("the history outlives a restart of the coordinator, and a node without power is left out", async () => {
+test("the usage history survives a coordinator restart, and davit top lists a crashed node as missing", async () => {
   const { coordinator } = cluster;
   const full = async (): Promise<readonly string[]> => {
     const past = await coordinator.get<UsageHistoryView>("/v1/usage/history?service=load_busy");

@@ -1,4 +1,5 @@
-// The archives that packages are made of, read back by the programs that users have.
+// Tests the tar and ar archives that release packages are built from. The tar archives are read back with the system's
+// tar.
 
 import { execFileSync } from "node:child_process";
 import { lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
@@ -33,11 +34,11 @@ function hashOf(entry: Entry): string {
 const NAME = fc.stringMatching(/^[\w-]{1,20}$/);
 const CONTENT = fc.oneof(
   fc.uint8Array({ maxLength: 40 }),
-  // around the sizes where padding begins and ends
+  // Sizes around tar's 512-byte block boundaries.
   fc.integer({ min: 510, max: 1_026 }).map((length) => new Uint8Array(length).fill(7)),
 );
 
-test("tar finds every file, link and folder of an archive as it was given", () => {
+test("tar extracts every file, link and folder of a packed archive unchanged", () => {
   const tree = fc.dictionary(
     NAME,
     fc.oneof(
@@ -59,7 +60,7 @@ test("tar finds every file, link and folder of an archive as it was given", () =
   );
 });
 
-test("large files between small ones arrive whole, also in a second archive", () => {
+test("a large file between small ones is packed intact, and packing it again gives an identical archive", () => {
   const content = new Uint8Array(1_500_001).map((_, at) => at % 251);
   const entries: readonly Entry[] = [
     { kind: "file", path: "a", content: new Uint8Array([1]), isExecutable: false },
@@ -70,16 +71,16 @@ test("large files between small ones arrive whole, also in a second archive", ()
   const first = packer.tarGz(entries);
   expect(unpack(first).map(hashOf)).toEqual(entries.map(hashOf));
   expect(Buffer.compare(packer.tarGz(entries), first)).toBe(0);
-  // as npm reads it
+  // Decompress with zlib, as npm does.
   expect(gunzipSync(first).length).toBe(3 * 512 + 2 * 512 + 1_500_160 + 1_024);
 });
 
-test("a path that is too long for the format is refused by name", () => {
+test("a path that is too long for the tar format is rejected with an error that names it", () => {
   const path = "x".repeat(101);
   expect(() => new Packer().tarGz([{ kind: "directory", path }])).toThrow(path);
 });
 
-test("members of ar begin at even places", () => {
+test("members of an ar archive start at even offsets", () => {
   const archive = ar([
     ["odd", Buffer.from("123")],
     ["even", Buffer.from("12")],

@@ -1,4 +1,4 @@
-// The Debian package as dpkg reads it. What it does on a host is tested in the lab.
+// Tests the Debian package by reading it with dpkg-deb. Installation on a host is covered by the lab tests.
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -22,7 +22,7 @@ function make(): Promise<Uint8Array> {
   return debianPackage(input, new Packer());
 }
 
-test("dpkg finds name, version and architecture, and every file as its checksum says", async () => {
+test("dpkg-deb reads the package's name, version and architecture, and every file matches its checksum", async () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-deb-"));
   const path = join(folder, "davit.deb");
   writeFileSync(path, await make());

@@ -1,10 +1,10 @@
-// The background loop: when it runs, how it waits after failures, and how it stops.
+// Tests the background loop: when it runs, how it retries after failures, and how it stops.
 
 import { expect, test } from "vitest";
 import { Loop } from "../../src/ports/loop.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 
-/** A loop whose runs are written down with their time; `run` says how each goes. */
+/** Creates a loop that records the time of each run. `run` decides the result of each run. */
 function loopOf(run: (count: number) => Promise<number | undefined>) {
   const clock = new FakeClock(0, 0);
   const ranAtMs: number[] = [];
@@ -18,7 +18,7 @@ function loopOf(run: (count: number) => Promise<number | undefined>) {
   return { clock, ranAtMs, errors, loop };
 }
 
-test("a loop runs at once when it is woken, and then at the time that the last run named", async () => {
+test("a loop runs immediately when it is woken, and again after the delay that the last run returned", async () => {
   const { clock, ranAtMs, loop } = loopOf(async (count) => (count < 3 ? 50 : undefined));
   loop.wake();
   loop.wake();
@@ -29,7 +29,7 @@ test("a loop runs at once when it is woken, and then at the time that the last r
   expect(ranAtMs.at(-1)).toBe(1_070);
 });
 
-test("many wake-ups during a run lead to one more run, which replaces the date that was named", async () => {
+test("several wake-ups during a loop's run cause one more run, which replaces the delay that was returned", async () => {
   const first = Promise.withResolvers<number>();
   const { clock, ranAtMs, loop } = loopOf((count) => (count === 1 ? first.promise : Promise.resolve(undefined)));
   loop.wake();
@@ -42,7 +42,7 @@ test("many wake-ups during a run lead to one more run, which replaces the date t
   expect(ranAtMs).toEqual([0, 0]);
 });
 
-test("a loop tells why a run failed, and tries again until one succeeds", async () => {
+test("a loop reports the error of a failed run and retries until a run succeeds", async () => {
   const { clock, ranAtMs, errors, loop } = loopOf(async (count) => {
     if (count < 3) throw new Error(`run ${count}`);
     return undefined;
@@ -53,7 +53,7 @@ test("a loop tells why a run failed, and tries again until one succeeds", async 
   expect(errors.map(String)).toEqual(["Error: run 1", "Error: run 2"]);
 });
 
-test("a loop that was stopped runs no more, also if it is stopped during a run", async () => {
+test("a stopped loop never runs again, even if it was stopped during a run", async () => {
   const { clock, ranAtMs, loop } = loopOf(async (count) => {
     if (count === 2) {
       loop.wake();

@@ -1,4 +1,4 @@
-// What a client of an earlier release would miss in a later OpenAPI document. Pure.
+// Finds changes between two OpenAPI documents that would break a client of the earlier release. The functions are pure.
 
 type Json = Readonly<Record<string, unknown>>;
 type Schema = Json & {
@@ -23,13 +23,16 @@ export type Document = {
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
 };
 
-/** Operations, parameters and fields of `before` that `after` does not have, and what only `after` demands in a request. */
+/**
+ * Returns the operations, parameters and fields of `before` that `after` lacks, and the request fields that only
+ * `after` requires.
+ */
 export function lostFields(before: Document, after: Document): readonly string[] {
   const had = fieldsOf(before);
   const has = fieldsOf(after);
   const lost = [...had.names].filter((name) => !has.names.has(name)).map((name) => `lost: ${name}`);
   const isNewField = (name: string): boolean => !had.names.has(name);
-  // a new optional object, or a new kind of one, may demand what it likes of its own fields
+  // A new optional object, or a new kind of object, may have required fields of its own.
   const demanded = [...has.demanded].filter(
     (name) => !had.demanded.has(name) && !isNewField(name.slice(0, name.lastIndexOf("."))),
   );
@@ -44,7 +47,7 @@ function fieldsOf(document: Document): Fields {
     for (const [method, operation] of Object.entries(operations)) {
       const name = `${method.toUpperCase()} ${path}`;
       fields.names.add(name);
-      // a header that is not known is no fault
+      // Headers are skipped, because an unknown header is not an error.
       for (const parameter of (operation.parameters ?? []).filter((each) => each.in !== "header"))
         fields.names.add(`${name} ${parameter.in} ${parameter.name}`);
       for (const [type, { schema }] of Object.entries(operation.requestBody?.content ?? {}))
@@ -61,7 +64,7 @@ function addFields(document: Document, schema: Schema, at: string, fields: Field
   if (schema.$ref !== undefined) {
     const name = schema.$ref.split("/").at(-1) ?? "";
     const named = document.components.schemas[name];
-    // a schema within itself was looked at above
+    // A recursive schema has already been visited further up.
     if (named !== undefined && !within.includes(name)) addFields(document, named, at, fields, [...within, name]);
     return;
   }
@@ -77,7 +80,7 @@ function addFields(document: Document, schema: Schema, at: string, fields: Field
     addFields(document, schema.additionalProperties, `${at}.*`, fields, within);
 }
 
-/** What tells an object from others that may stand in its place: `(volume)` where `kind` can be nothing else. */
+/** Returns the discriminator of a union member, such as `(volume)` if `kind` can have only that value. */
 function kindOf({ properties }: Schema): string {
   const kinds = properties?.["kind"]?.enum ?? [];
   return kinds.length === 1 ? `(${String(kinds[0])})` : "";

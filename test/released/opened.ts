@@ -1,4 +1,4 @@
-// The data that a release stored, opened by the code of today: the real store, backend and API, with nodes that cannot be reached.
+// Opens the data that a release stored with the current code: the real store, backend and API, with unreachable nodes.
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,12 +32,12 @@ import { writeBlobs } from "./recorded-files.ts";
 
 export type Recorded = { readonly atMs: number; readonly registry: string };
 
-/** A file of a release's folder. */
+/** Reads and decompresses a file in a release's folder. */
 export function recorded(release: string, name: string): Buffer {
   return gunzipSync(readFileSync(join(import.meta.dirname, release, `${name}.gz`)));
 }
 
-/** The same, of JSON. */
+/** Reads a JSON file in a release's folder. */
 export function recordedJson(release: string, name: string): unknown {
   return JSON.parse(recorded(release, name).toString());
 }
@@ -53,7 +53,7 @@ export type Opened = {
   readonly unseal: (sealed: string) => string;
 };
 
-/** Opens a copy of a release's data, at the time when it was recorded. */
+/** Opens a copy of a release's data, with the clock set to the time of the recording. */
 export async function openRecorded(release: string): Promise<Opened> {
   const dataDir = mkdtempSync(join(tmpdir(), "davit-released-"));
   for (const name of ["davit.db", "secret.key"])

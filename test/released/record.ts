@@ -1,7 +1,7 @@
-// Records what a release stores and offers, so that later versions can be held against it: see released.test.ts. A cluster of lab hosts
-// gets one record of every kind; then its data, its answers, its OpenAPI document and its commands are saved in a folder of their own.
-// Usage, as root, once for each release: bun test/released/record.ts BINARY FOLDER
-// FOLDER/project is there already: the Compose project of the release before, with what is new in it.
+// Records the data and interfaces of a release, so that released.test.ts can check later versions against them. Creates
+// one record of every kind in a lab cluster, then saves the data, API responses, OpenAPI document and commands in
+// FOLDER. Run it as root, once per release: `bun test/released/record.ts BINARY FOLDER`. FOLDER/project must already
+// hold the previous release's Compose project, extended with the new features.
 
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -50,7 +50,7 @@ function saveJson(name: string, value: unknown): void {
   save(name, JSON.stringify(value));
 }
 
-/** Makes a record of every kind, as a user would. */
+/** Creates a record of every kind through the CLI, as a user would. */
 async function fill(coordinator: CoordinatorProcess): Promise<void> {
   const nodes = await lab.up(2, "ready");
   await lab.localApt(...nodes);
@@ -69,7 +69,7 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   await run("token", "create", "old", "--role", "viewer");
   await run("token", "revoke", "old");
   const deploy = ["deploy", "-f", join(project, "compose.yaml"), "--env-file", join(project, "shop.env")];
-  // first an earlier version; the change to the one that stays waits in the middle, at its canary
+  // Deploys an earlier version first. The update to the final version then waits at its canary.
   await coordinator.must(deploy, { env: { REGISTRY: lab.registry, TAG: "v2" }, timeoutMs: 300_000 });
   await run(...deploy, "--detach");
   await waitUntil("the canary waits and the others are done", 180_000, async () => {
@@ -110,7 +110,7 @@ async function pushImages(coordinator: CoordinatorProcess): Promise<void> {
 /** Starts a move, a deletion and a removal. Their records stay, because the hosts are destroyed before the work is done. */
 async function leaveUnfinished(coordinator: CoordinatorProcess): Promise<void> {
   const { nodes } = await coordinator.get<VolumeView>("/v1/volumes/shop_data");
-  // the latency makes the move take longer than the hosts live
+  // The added latency keeps the move from finishing before the hosts are destroyed.
   await lab.shape("n1", 300);
   await coordinator.must(["volume", "move", "shop_data", nodes.includes("n1") ? "n2" : "n1", "--detach"]);
   await lab.down();
@@ -118,7 +118,7 @@ async function leaveUnfinished(coordinator: CoordinatorProcess): Promise<void> {
   await coordinator.must(["node", "rm", "n3", "--force", "--yes"]);
 }
 
-/** The address of a service that is gone stays taken while there are nodes that have not heard of it. */
+/** Creates a quarantined address: a removed service's address stays reserved until all nodes have seen the removal. */
 async function freeAddress(coordinator: CoordinatorProcess): Promise<void> {
   const stdin = JSON.stringify({ services: { web: { image: "web:v1" } } });
   await coordinator.must(["deploy", "-f", "-", "--name", "gone", "--detach"], { stdin });
@@ -145,7 +145,7 @@ function saveData(from: string): void {
   saveJson("recorded.json", { atMs: Date.now(), registry: lab.registry });
 }
 
-/** What the release answers about this data while no node can be reached. */
+/** Saves the release's API responses for this data while no node is reachable. */
 async function saveAnswers(from: string, program: string): Promise<void> {
   const copy = mkdtempSync(join(tmpdir(), "davit-record-"));
   for (const name of FILES) cpSync(join(from, name), join(copy, name));
@@ -167,7 +167,10 @@ async function saveAnswers(from: string, program: string): Promise<void> {
   }
 }
 
-/** Every path that answers with plain JSON from the data alone, for each thing that there is. */
+/**
+ * Returns every API path that serves plain JSON from the stored data alone, including the path of each existing
+ * resource.
+ */
 async function readablePaths(coordinator: CoordinatorProcess, paths: readonly string[]): Promise<readonly string[]> {
   const named: Readonly<Record<string, string>> = {
     stacks: "name",
@@ -200,7 +203,7 @@ async function readablePaths(coordinator: CoordinatorProcess, paths: readonly st
 
 type Commands = Readonly<Record<string, readonly string[]>>;
 
-/** Each command with its flags, as its help names them. */
+/** Returns each command with the flags that its help text lists. */
 async function commandsOf(program: string, words: readonly string[]): Promise<Commands> {
   const help = await mustRun([program, ...words, "--help"]);
   const flags = [...new Set([...help.matchAll(/^ +(?:-\w +)?\[?(--[a-z][a-z-]*)/gm)].map((match) => match[1] ?? ""))];

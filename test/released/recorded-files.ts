@@ -1,4 +1,4 @@
-// What record.ts and the tests both know about a recorded release: the values of its secrets, and the layers of its images.
+// Provides the parts of a recorded release that record.ts and the tests share: secret values and image layers.
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,5 +1,5 @@
-// What worked with a release works with the code of today: its data opens whole, its Compose file changes nothing, and its commands, API and
-// metrics are all there. record.ts makes the folder of a release.
+// Tests backward compatibility with each release: its data loads completely, redeploying its Compose file changes
+// nothing, and its commands, API and metrics still exist. record.ts creates the folder of a release.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +14,9 @@ const RELEASES = readdirSync(import.meta.dirname, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())
   .map((entry) => entry.name);
 
-/** The first release with each kind of record that 0.1.0 lacks. A new kind needs a line with the next release. */
+/**
+ * The first release that has each record kind added after 0.1.0. Add every new kind here, with the upcoming release.
+ */
 const FIRST_RELEASE: Readonly<Record<string, string>> = {
   removedNode: "0.2.0",
   volumeDeletion: "0.2.0",
@@ -30,10 +32,10 @@ function hasKind(release: string, kind: string): boolean {
   return Bun.semver.order(release, FIRST_RELEASE[kind] ?? "0.1.0") >= 0;
 }
 
-/** Sentences for people, and what depends on the moment of the question. */
+/** Fields that are not compared: messages for humans, and values that depend on the time of the request. */
 const VARIES = /(^|\.)(message|reason|waiting|revision|epoch|wayOut|lastUsedAt|uptimeSeconds)$/;
 
-/** Where `after` lacks something of `before` or says something else. More is welcome. */
+/** Returns the places where `after` lacks or changes a value of `before`. Additional fields are allowed. */
 function differences(before: unknown, after: unknown, at: string): readonly string[] {
   if (VARIES.test(at)) return [];
   if (typeof before !== "object" || before === null)
@@ -44,13 +46,13 @@ function differences(before: unknown, after: unknown, at: string): readonly stri
   );
 }
 
-test("each release of the changelog is recorded", () => {
+test("every release in the changelog has a recording", () => {
   const changelog = readFileSync(join(import.meta.dirname, "..", "..", "CHANGELOG.md"), "utf8");
   expect(RELEASES.toSorted()).toEqual(changelog.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
 });
 
 describe.each(RELEASES)("release %s", (release) => {
-  test("has data that opens whole: each answer has all that it had", async () => {
+  test("a release's data loads completely, and every API response still contains its recorded values", async () => {
     const { socketPath, state } = await openRecorded(release);
     const empty = Object.entries(state).filter(([kind, records]) => records.size === 0 && hasKind(release, kind));
     expect(empty.map(([kind]) => kind)).toEqual([]);
@@ -63,7 +65,7 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(found).toEqual([]);
   });
 
-  test("has a Compose file that changes nothing when it is deployed again", async () => {
+  test("redeploying a release's Compose file changes nothing", async () => {
     const { client } = await openRecorded(release);
     const { registry } = recordedJson(release, "recorded.json") as Recorded;
     const cwd = join(import.meta.dirname, release, "project");
@@ -74,12 +76,12 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(steps.filter((step) => step.kind !== "unchanged")).toEqual([]);
   });
 
-  test("has commands and flags that are all still there", async () => {
+  test("all commands and flags of a release still exist", async () => {
     const commands = recordedJson(release, "commands.json") as Readonly<Record<string, readonly string[]>>;
     expect(Object.keys(commands).length).toBeGreaterThan(50);
     const lost: string[] = [];
     for (const [command, flags] of Object.entries(commands)) {
-      // the coordinator's own help is not of the same making: the binary's tests see it
+      // The help of `davit up` is produced differently, and the tests of the binary cover it.
       if (command === "up") continue;
       const cli = new Harness();
       if ((await cli.run(...command.split(" ").filter(Boolean), "--help")) !== 0) lost.push(command);
@@ -88,14 +90,14 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(lost).toEqual([]);
   });
 
-  test("has an API whose operations and fields are all still there", async () => {
+  test("all API operations and fields of a release still exist", async () => {
     const { socketPath } = await openRecorded(release);
     const answer = await fetch("http://davit/v1/openapi.json", { unix: socketPath });
     const document = (await answer.json()) as Document;
     expect(lostFields(recordedJson(release, "openapi.json") as Document, document)).toEqual([]);
   });
 
-  test("has metrics that are all still there, with their types", async () => {
+  test("all metrics of a release still exist with the same types", async () => {
     const { socketPath } = await openRecorded(release);
     const metrics = await (await fetch("http://davit/v1/metrics", { unix: socketPath })).text();
     const lost = (recordedJson(release, "metrics.json") as readonly string[]).filter(
@@ -106,7 +108,7 @@ describe.each(RELEASES)("release %s", (release) => {
 });
 
 describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release %s", (release) => {
-  test("has secrets that decrypt to their values", async () => {
+  test("a release's secrets still decrypt to their values", async () => {
     const { state, unseal } = await openRecorded(release);
     const values = [...state.secret.values()].map(({ name, value }) => {
       return [name, atob(unseal(state.secretValue.get(value)?.sealed ?? ""))];
@@ -118,7 +120,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("has volumes with their second copies, backups and unfinished move", async () => {
+  test("a release's volumes keep their replicas, backups and unfinished move", async () => {
     const { client } = await openRecorded(release);
     const volumes = Object.fromEntries((await client("GET /v1/volumes")).map((volume) => [volume.name, volume]));
     const copy = { node: expect.any(String), at: expect.any(String) };
@@ -130,7 +132,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("has pushed images that keep their layers and their services", async () => {
+  test("a release's pushed images keep their layers and their services", async () => {
     const { client } = await openRecorded(release);
     expect(await client("GET /v1/images")).toMatchObject([
       { name: "app:1", isCurrent: true, services: ["shop_pushed"] },
@@ -138,7 +140,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     ]);
   });
 
-  test("has a function that is listed with its address and its schedule", async () => {
+  test("a release's function is listed with its address and its scheduled job", async () => {
     const cli = new Harness({ client: (await openRecorded(release)).client });
     expect(await cli.run("function", "ls"), cli.stderr).toBe(0);
     expect(cli.stdout).toMatch(/https:\/\/hello\.example\.com.* shop_hello +shop_hello-scheduled/);

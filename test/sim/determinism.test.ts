@@ -1,11 +1,12 @@
-// The same seed gives the same simulation: a lost node, twice with one seed and once with another.
+// Tests that the same seed gives the same simulation. It simulates a lost node twice with one seed and once with
+// another.
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 
-/** Three replicas on three nodes; one node loses its power and comes back. */
+/** Runs three replicas on three nodes, then powers off one node. */
 function lostNode(seed: string): Cluster {
   const cluster = new Cluster({ seed, nodes: 3 });
   cluster.start();
@@ -18,7 +19,7 @@ function lostNode(seed: string): Cluster {
 }
 
 describe("a simulated cluster", () => {
-  test("replaces the tasks of a node that lost its power, and nothing else", () => {
+  test("a simulated cluster replaces only the tasks of a node that lost power, and uses the node again when it returns", () => {
     const cluster = lostNode("lost");
     const running = cluster.nodes.map((host) => host.engine.running.length);
     expect(running.reduce((sum, one) => sum + one, 0)).toBe(3);
@@ -28,7 +29,7 @@ describe("a simulated cluster", () => {
     expect(cluster.nodes.map((host) => host.engine.running.length)).toEqual([1, 1, 1]);
   });
 
-  test("does the very same twice with one seed, and something else with another", () => {
+  test("a simulation repeats exactly with the same seed, and differs with another seed", () => {
     const first = lostNode("1").universe;
     const second = lostNode("1").universe;
     expect(second.journal.hash).toBe(first.journal.hash);

@@ -1,5 +1,5 @@
-// The container engine of one node stops or hangs, with and without its containers. The tests read the views of the API and the real
-// containers and packet rules of the hosts.
+// Simulates a node whose Docker engine stops or hangs, with its containers either surviving or stopping too. The tests
+// read the API views and the hosts' actual containers and packet rules.
 
 import { describe, expect, test } from "vitest";
 import { taskView } from "../../src/api/tasks.ts";
@@ -31,7 +31,7 @@ function deploy(cluster: Cluster, spec: ServiceSpec): void {
   void cluster.machine.command(deployStack(stackOf("shop", [spec])));
 }
 
-/** Three nodes with this service. `home` runs the container `box`. */
+/** Starts three nodes with this service. `home` is the host that runs its container, `box`. */
 function running(spec: ServiceSpec): { readonly cluster: Cluster; readonly home: Host; readonly box: Box } {
   const cluster = new Cluster({ seed: "engine outage", nodes: 3 });
   cluster.start();
@@ -53,7 +53,7 @@ function isReported({ state }: Cluster, { id }: Host): boolean {
   return state.nodeStatus.get(id)?.conditions?.engine !== undefined;
 }
 
-/** The tasks that should run. */
+/** Returns the tasks that should be running. */
 function tasks({ running: coordinating, state }: Cluster): readonly TaskView[] {
   if (coordinating === undefined) throw new Error("no coordinator runs");
   const world = coordinating.coordinator.worldOf(state);
@@ -68,7 +68,7 @@ function healthyElsewhere(cluster: Cluster, { name }: Host): number {
   return tasks(cluster).filter(({ node, healthy }) => node !== name && healthy === true).length;
 }
 
-/** The nodes whose packet rules send connections to this container. */
+/** Returns the nodes whose packet rules route connections to this container. */
 function routingTo({ nodes }: Cluster, { request }: Box): readonly Host[] {
   return nodes.filter(({ rules }) => rules.table.get(request?.task.address ?? "")?.standing === "in");
 }
@@ -77,8 +77,8 @@ function isServed(cluster: Cluster): boolean {
   return containers(cluster).some((box) => routingTo(cluster, box).length > 0);
 }
 
-describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
-  test("its node reports it within 10 s and gets no new tasks, and its working container stays", () => {
+describe.each(Object.entries(OUTAGES))("an engine that %s while its containers keep running", (_, fail) => {
+  test("a node reports an engine outage within 10 s and gets no new tasks, and its working container keeps running", () => {
     const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
@@ -95,7 +95,7 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
     expect(containers(cluster)).toHaveLength(4);
   });
 
-  test("a task whose process is gone leaves load balancing and runs elsewhere, and only one is left afterwards", () => {
+  test("during an engine outage, a task whose process died leaves load balancing and is replaced elsewhere, and no duplicate remains afterwards", () => {
     const { cluster, home, box } = running(web());
     fail(home);
     home.engine.exit(box, 137);
@@ -110,7 +110,7 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
     expect(tasks(cluster)).toMatchObject([{ healthy: true, reason: "" }]);
   });
 
-  test("a task whose HTTP check fails leaves load balancing and runs elsewhere", () => {
+  test("during an engine outage, a task whose HTTP check fails leaves load balancing and is replaced on another node", () => {
     const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
@@ -126,7 +126,7 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
     expect(containers(cluster)).toHaveLength(1);
   });
 
-  test("tasks that were assigned before the node reported it start elsewhere", () => {
+  test("tasks that were assigned to a node before it reported its engine outage start on other nodes", () => {
     const { cluster, home } = running(web());
     fail(home);
     deploy(cluster, web({ replicas: 6 }));
@@ -139,7 +139,7 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
     expect(containers(cluster)).toHaveLength(6);
   });
 
-  test("a drain moves the working task, whose container stops when the engine is back", () => {
+  test("a drain during an engine outage moves the working task, and its old container stops when the engine is back", () => {
     const { cluster, home, box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
@@ -152,7 +152,7 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
     expect(home.engine.running).toEqual([]);
   });
 
-  test("an agent that restarts meanwhile keeps the report and the working task, and notices its end", () => {
+  test("an agent that restarts during an engine outage keeps reporting it, keeps the working task, and notices when that task exits", () => {
     const { cluster, home, box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
@@ -165,8 +165,8 @@ describe.each(Object.entries(OUTAGES))("when an engine %s", (_, fail) => {
   });
 });
 
-describe("when an engine stops with its containers", () => {
-  test("a restart within a few seconds moves no task", () => {
+describe("an engine that stops together with its containers", () => {
+  test("an engine that stops with its containers and restarts within a few seconds causes no task to move", () => {
     const { cluster, home } = running(web());
     home.engine.daemonDown(false);
     cluster.run(8_000);
@@ -176,7 +176,7 @@ describe("when an engine stops with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true }]);
   });
 
-  test("a task with local data waits, says why, and starts there again", () => {
+  test("a task with local data waits with a reason while its engine is stopped, and then restarts on the same node", () => {
     const { cluster, home } = running(web({ volume: "shop_data" }));
     home.engine.daemonDown(false);
     cluster.run(300_000);
@@ -187,7 +187,7 @@ describe("when an engine stops with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true, reason: "" }]);
   });
 
-  test("a task is replaced only after replace_after", () => {
+  test("a task whose engine has stopped is replaced only after replace_after", () => {
     const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
     home.engine.daemonDown(false);
     cluster.run(119_000);
@@ -196,7 +196,7 @@ describe("when an engine stops with its containers", () => {
     expect(healthyElsewhere(cluster, home)).toBe(1);
   });
 
-  test("a drain does not wait for replace_after", () => {
+  test("draining a node whose engine has stopped does not wait for replace_after", () => {
     const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
     home.engine.daemonDown(false);
     cluster.run(REPORTED_MS);
@@ -205,7 +205,7 @@ describe("when an engine stops with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ healthy: true }]);
   });
 
-  test("the task of a host that boots without its engine runs elsewhere", () => {
+  test("a task is replaced on another node if its host reboots without a working engine", () => {
     const { cluster, home } = running(web());
     home.powerOff();
     home.powerOn();
@@ -215,7 +215,7 @@ describe("when an engine stops with its containers", () => {
     expect(healthyElsewhere(cluster, home)).toBe(1);
   });
 
-  test("an update of a global service goes on without that node, which follows later", () => {
+  test("an update of a global service skips a node whose engine has stopped, and updates it when the engine is back", () => {
     const global = (image: string): ServiceSpec => web({ mode: { kind: "global" }, image });
     const { cluster, home } = running(global("web:v1"));
     const images = (): unknown => containers(cluster).map(({ request }) => request?.task.container.image);

@@ -1,4 +1,5 @@
-// Large specifications: a service that no node can take is refused, and nothing that is stored cuts a node off from its other work.
+// Tests large service specifications. A service that is too large for any node is refused, and an oversized stored
+// service does not block a node's other assignments.
 
 import { expect, test } from "vitest";
 import type { Command } from "../../src/core/commands/command.ts";
@@ -86,14 +87,14 @@ test("an update that makes a service too large is refused", async () => {
   await expect(run(cluster, update)).rejects.toThrow("the limit is 2 MiB");
 });
 
-test("tasks that together exceed a frame all start on one node, in one session", async () => {
+test("tasks that together exceed the maximum frame size all start on one node, without a reconnect", async () => {
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   expect(running(host, "ci_big")).toHaveLength(20);
   expect(cluster.running?.coordinator.contactOf(host.id).sessions).toBe(1);
 });
 
-test("an agent that lost its files keeps all containers while it gets its tasks in parts", async () => {
+test("an agent that lost its files keeps all containers while it receives its assignments in several parts", async () => {
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   const before = running(host, "ci_big");
@@ -112,7 +113,7 @@ const STORED: readonly (readonly [string, ServiceSpec, string])[] = [
   ["routes", withRoutes(9 * MIB), "cannot send the ingress routes of ci_big: 9.1 MiB"],
 ];
 test.each(STORED)(
-  "a stored service with 9 MiB of %s is shown and logged, blocks no other, and can be removed",
+  "an already stored service with 9 MiB of %s is reported and logged, blocks no other service, and can be removed",
   async (_, spec, message) => {
     const { cluster, host } = started();
     const errors: string[] = [];

@@ -1,4 +1,5 @@
-// The host of a replaced coordinator boots again, and reaches only some nodes at first. The majority of the nodes decides which coordinator runs.
+// Simulates a replaced coordinator whose host boots again and at first reaches only some nodes. The majority of the
+// nodes decides which coordinator keeps running.
 
 import { expect, test } from "vitest";
 import { FILES_OF_COORDINATOR } from "../../src/coordinator/nodes/node-answers.ts";
@@ -11,7 +12,10 @@ import type { Host } from "./world/host.ts";
 
 type Split = { readonly cluster: Cluster; readonly old: CoordinatorMachine; readonly first: Host };
 
-/** n1 has followed the old coordinator, and all other nodes the new one. `beforeHealing` runs while the two sides are still apart. */
+/**
+ * Creates a partition in which n1 accepts the old coordinator and all other nodes the new one, then heals it.
+ * `beforeHealing` runs during the partition.
+ */
 function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => {}): Split {
   const cluster = new Cluster({ seed: `old coordinator ${nodes}`, nodes });
   const { machine, universe } = cluster;
@@ -30,7 +34,7 @@ function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => 
   for (const from of [old, first])
     for (const to of [machine, ...others]) universe.network.cut(from.address, to.address);
   old.start();
-  // after several starts, its epoch is higher than that of the new coordinator
+  // after several restarts, the old coordinator's epoch is higher than the new one's
   for (let start = 0; start < 3; start++) {
     old.kill();
     cluster.run(3_000);
@@ -41,7 +45,7 @@ function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => 
   return { cluster, old, first };
 }
 
-/** What the command in the node's message does. */
+/** Does the same as the repair command in the node's status message. */
 function repair(host: Host): void {
   for (const name of FILES_OF_COORDINATOR) host.files.durable.delete(name);
   host.killAgent();
@@ -64,14 +68,14 @@ function deployEverywhere(cluster: Cluster, machine: CoordinatorMachine = cluste
     .map(({ name }) => name);
 }
 
-test("the coordinator that two of three nodes accept keeps working, and the other one ends", () => {
+test("the coordinator that two of three nodes accept keeps working, and the other coordinator exits", () => {
   const { cluster, old } = split(3);
   expect(cluster.machine.refused).toBeUndefined();
   expect(old.refused).toContain("2 of 3 nodes (n2, n3)");
   expect(deployEverywhere(cluster)).toEqual(["n2", "n3"]);
 });
 
-test("a node that refuses the coordinator has a message and one event with the command that repairs it", () => {
+test("a node that refuses the coordinator gets a status message and one event, both with the repair command", () => {
   const { cluster, first } = split(3);
   const refusal = cluster.running?.coordinator.refusalOf(first.id);
   expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
@@ -80,7 +84,7 @@ test("a node that refuses the coordinator has a message and one event with the c
   expect(events.map(({ message }) => message)).toEqual([`n1 ${refusal}`]);
 });
 
-test("a repaired node takes new tasks, although the old coordinator had a higher epoch", () => {
+test("a repaired node accepts new tasks even though the old coordinator had a higher epoch", () => {
   const { cluster, first } = split(3, (apart) => {
     void apart.oldMachines[0]?.command(deployStack(stackOf("stale", [serviceOf("stale", "web")])));
     apart.run(10_000);
@@ -92,20 +96,20 @@ test("a repaired node takes new tasks, although the old coordinator had a higher
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
 });
 
-test("a coordinator that most nodes accept starts again while one node refuses it", () => {
+test("a coordinator that most nodes accept can restart while one node refuses it", () => {
   const { cluster } = split(3);
   cluster.machine.kill();
   cluster.run(4_000);
   expect(readyNodes(cluster, cluster.machine)).toEqual(["n2", "n3"]);
 });
 
-test("a coordinator ends if its only node refuses it", () => {
+test("a coordinator exits if its only node refuses it", () => {
   const { cluster, old } = split(1);
   expect(cluster.machine.refused).toContain("1 of 1 nodes (n1)");
   expect(readyNodes(cluster, old)).toEqual(["n1"]);
 });
 
-test("with one of two nodes each, both coordinators wait and change nothing until a node is repaired", () => {
+test("two coordinators that are each accepted by one of two nodes both wait and change nothing until a node is repaired", () => {
   const { cluster, old, first } = split(2);
   const before = containersOf(cluster);
   expect([cluster.machine.refused, old.refused]).toEqual([undefined, undefined]);
@@ -119,13 +123,13 @@ test("with one of two nodes each, both coordinators wait and change nothing unti
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2"]);
 });
 
-test("a tie ends when the refusing node is confirmed dead", () => {
+test("a tie between two coordinators ends when the refusing node is confirmed dead", () => {
   const { cluster } = split(2);
   void cluster.machine.command(confirmDead({ ref: "n1", isInContact: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
-test("an old coordinator changes nothing while the deciding node is off, and ends when that node refuses it", () => {
+test("an old coordinator changes nothing while the deciding node is off, and exits when that node refuses it", () => {
   const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
   expect(old.refused).toBeUndefined();
   expect(deployEverywhere(cluster, old)).toEqual([]);

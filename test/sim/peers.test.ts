@@ -1,4 +1,5 @@
-// Routes are updated without a coordinator: after a dead container, a dead node, and a broken connection, each in several clusters.
+// Tests that nodes update their routes without a coordinator after a container dies, a node dies or a link breaks. Each
+// case runs with several seeds.
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
@@ -7,14 +8,14 @@ import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
 
 const SEEDS = [1, 2, 3, 4, 5, 6];
-/** As on real machines. */
+/** The same peer report interval as on real machines. */
 const INTERVAL_MS = 500;
 const TOLD_MS = 1_000;
 const SILENT_MS = 4_000;
 
 type Story = { readonly cluster: Cluster; readonly victim: Host; readonly others: readonly Host[] };
 
-/** A task on each of four nodes, and no coordinator any more. */
+/** Starts a task on each of four nodes, then powers off the coordinator. */
 function left(seed: number): Story {
   const cluster = new Cluster({ seed: `peers ${seed}`, nodes: 4, drift: 0.002 });
   cluster.universe.peerIntervalMs = INTERVAL_MS;
@@ -30,7 +31,7 @@ function left(seed: number): Story {
   return { cluster, victim, others };
 }
 
-/** Addresses that a node's rules lead to. */
+/** Returns the addresses that a node's packet rules route to. */
 function shown(host: Host): readonly string[] {
   return [...host.rules.table].flatMap(([address, { standing }]) => (standing === "in" ? [address] : [])).sort();
 }
@@ -39,14 +40,14 @@ function addressOn(host: Host): string {
   return host.engine.running.flatMap((box) => box.request?.task.address ?? [])[0] ?? "";
 }
 
-describe.each(SEEDS)("without a coordinator, in cluster %i,", (seed) => {
-  test("nothing is hidden by itself", () => {
+describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
+  test("without a coordinator, healthy tasks stay in the routes of all nodes", () => {
     const { cluster } = left(seed);
     cluster.run(120_000);
     for (const host of cluster.nodes) expect(shown(host)).toHaveLength(4);
   });
 
-  test("a container that dies is out of all routes within a second, and back in them once it is ready again", () => {
+  test("without a coordinator, a dead container leaves all routes within a second, and returns to them once it is ready again", () => {
     const { cluster, victim } = left(seed);
     const address = addressOn(victim);
     const box = victim.engine.running.find(({ request }) => request !== undefined);
@@ -59,7 +60,7 @@ describe.each(SEEDS)("without a coordinator, in cluster %i,", (seed) => {
     for (const host of cluster.nodes) expect(shown(host)).toContain(address);
   });
 
-  test("a node that loses its power is out of all others' routes within seconds, and back in them on its return", () => {
+  test("without a coordinator, the task of a node that lost power leaves the other nodes' routes within seconds, and returns with the node", () => {
     const { cluster, victim, others } = left(seed);
     const address = addressOn(victim);
     victim.powerOff();
@@ -71,7 +72,7 @@ describe.each(SEEDS)("without a coordinator, in cluster %i,", (seed) => {
     for (const host of cluster.nodes) expect(shown(host)).toContain(address);
   });
 
-  test("an agent that dies hides nothing, and a container that dies after it is found by those who call it", () => {
+  test("without a coordinator, nodes keep routing to a node whose agent died, and stop when its container dies too", () => {
     const { cluster, victim, others } = left(seed);
     const address = addressOn(victim);
     victim.isSupervised = false;
@@ -84,7 +85,7 @@ describe.each(SEEDS)("without a coordinator, in cluster %i,", (seed) => {
     for (const host of others) expect(shown(host)).not.toContain(address);
   });
 
-  test("two nodes that do not reach each other hide each other's tasks, and others go on with both", () => {
+  test("without a coordinator, two nodes that cannot reach each other stop routing to each other's tasks, while other nodes route to both", () => {
     const { cluster, victim, others } = left(seed);
     const [second, third] = others;
     if (second === undefined || third === undefined) throw new Error("four nodes were asked for");

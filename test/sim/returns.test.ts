@@ -1,4 +1,5 @@
-// A host that crashed boots while the replacement of its task works: requests go to the replacement until the original works, too.
+// Simulates a crashed host that boots while a replacement for its task is running. Requests must be routed to the
+// replacement until the original task works again.
 
 import { expect, test } from "vitest";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
@@ -14,25 +15,28 @@ function addressesOn({ isUp, engine }: Host): readonly string[] {
   return isUp ? engine.running.flatMap(({ request }) => request?.task.address ?? []) : [];
 }
 
-test.each(SEEDS)("a replacement is asked until the original works again on its host (cluster %i)", (seed) => {
-  const cluster = new Cluster({ seed: `returns ${seed}`, nodes: 4, drift: 0.002 });
-  cluster.start();
-  cluster.run(3_000);
-  void cluster.machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", ONE)])));
-  cluster.run(30_000);
-  const home = cluster.nodes.find((host) => addressesOn(host).length > 0);
-  const others = cluster.nodes.filter((host) => host !== home);
-  home?.powerOff();
-  cluster.run(20_000);
-  home?.powerOn();
-  const isAnswered = (): boolean => {
-    const working = cluster.nodes.flatMap(addressesOn);
-    return others.every(({ rules }) =>
-      [...rules.table].some(([address, { standing }]) => standing === "in" && working.includes(address)),
-    );
-  };
-  expect(isAnswered()).toBe(true);
-  expect(cluster.run(60_000, () => !isAnswered())).toBe(true);
-  const left = cluster.nodes.filter((host) => addressesOn(host).length > 0);
-  expect(left.map(({ name }) => name)).toEqual([home?.name]);
-});
+test.each(SEEDS)(
+  "requests are routed to a replacement task until the original task works again on its rebooted host (seed %i)",
+  (seed) => {
+    const cluster = new Cluster({ seed: `returns ${seed}`, nodes: 4, drift: 0.002 });
+    cluster.start();
+    cluster.run(3_000);
+    void cluster.machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", ONE)])));
+    cluster.run(30_000);
+    const home = cluster.nodes.find((host) => addressesOn(host).length > 0);
+    const others = cluster.nodes.filter((host) => host !== home);
+    home?.powerOff();
+    cluster.run(20_000);
+    home?.powerOn();
+    const isAnswered = (): boolean => {
+      const working = cluster.nodes.flatMap(addressesOn);
+      return others.every(({ rules }) =>
+        [...rules.table].some(([address, { standing }]) => standing === "in" && working.includes(address)),
+      );
+    };
+    expect(isAnswered()).toBe(true);
+    expect(cluster.run(60_000, () => !isAnswered())).toBe(true);
+    const left = cluster.nodes.filter((host) => addressesOn(host).length > 0);
+    expect(left.map(({ name }) => name)).toEqual([home?.name]);
+  },
+);

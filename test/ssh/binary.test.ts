@@ -1,4 +1,5 @@
-// The upload of davit to a host, with the real script: killed anywhere, it leaves a davit that runs, and another try finishes.
+// Tests the real script that uploads davit to a host. Wherever the script is killed, a working binary remains and the
+// next attempt finishes.
 
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -15,7 +16,7 @@ const OLD = "#!/bin/sh\n# old\n";
 const NEW = "#!/bin/sh\n# new\n";
 const binary = { gz: gzipSync(NEW), sha256: createHash("sha256").update(NEW).digest("hex") };
 
-/** A host with the old davit, and what is in its place and beside it. */
+/** Creates a host with the old binary, and helpers that read the binary's folder. */
 function hostWithOld() {
   const host = new KilledHost(PROGRAMS);
   const folder = join(host.folder, "lib");
@@ -27,7 +28,7 @@ function hostWithOld() {
   return { host, path, read, names: () => readdirSync(folder).toSorted() };
 }
 
-test("an upload that is killed before any of its programs leaves a whole davit in place, and the next one finishes", async () => {
+test("a binary upload that is killed before any of its steps leaves an intact binary, and the next attempt finishes", async () => {
   const whole = hostWithOld();
   await uploadBinary(whole.host.shell, whole.path, binary);
   const count = whole.host.started;
@@ -40,13 +41,13 @@ test("an upload that is killed before any of its programs leaves a whole davit i
     });
     expect([OLD, NEW], `killed at ${at}`).toContain(read("davit"));
     host.killAt = Infinity;
-    // as its callers do: what is there already is not uploaded again
+    // Like the real callers, skip the upload if the new binary is already installed.
     if (read("davit") !== NEW) await uploadBinary(host.shell, path, binary);
     expect([read("davit"), read("davit.previous"), names()]).toEqual([NEW, OLD, ["davit", "davit.previous"]]);
   }
 });
 
-test("an agent is uploaded with its progress and speed, and is neither packed nor sent where it is already", async () => {
+test("an agent upload reports progress and speed, and is skipped without compressing when the host already has the binary", async () => {
   const notes: string[] = [];
   let atMs = 0;
   let packs = 0;
@@ -79,7 +80,7 @@ test("an agent is uploaded with its progress and speed, and is neither packed no
 test.each([
   ["with another content", { ...binary, sha256: "0".repeat(64) }, "the hash differs"],
   ["cut in the middle", { ...binary, gz: binary.gz.subarray(0, 20) }, "unexpected end of file"],
-])("an upload %s changes nothing", async (_, broken, reason) => {
+])("a binary upload %s fails and changes nothing", async (_, broken, reason) => {
   const { host, path, names, read } = hostWithOld();
   await expect(uploadBinary(host.shell, path, broken)).rejects.toThrow(reason);
   expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);

@@ -33,7 +33,7 @@ test.each<[string, Partial<MoveCheck>]>([
   ["an empty volume", { to: host("n2", { hasVolume: true }), labels: { "a b": "c" } }],
   ["older data of the same volume", { to: host("n2", FULL), replaces: true }],
   ["data from an earlier try of the same move", { to: host("n2", { ...FULL, mark: "t1" }) }],
-])("a move to a node with %s is allowed", async (_, changes) => {
+])("a volume move to a node with %s is allowed", async (_, changes) => {
   await expect(check(changes)).resolves.toBeUndefined();
 });
 
@@ -42,10 +42,10 @@ test.each<[string, Partial<MoveCheck>, string]>([
   ["a foreign container on the target", { to: host("n2", { containers: "psql \n" }) }, "container psql on n2"],
   ["a foreign container on the source", { from: host("n1", { containers: "db a1\npsql \n" }) }, "container psql on n1"],
   ["a label with a space in its key", { labels: { "a b": "c" } }, 'label "a b"'],
-])("a move is refused because of %s", async (_, changes, reason) => {
+])("a volume move is refused because of %s", async (_, changes, reason) => {
   await expect(check(changes)).rejects.toMatchObject({ code: "conflict", message: expect.stringContaining(reason) });
 });
 
-test("a move check fails as unavailable, not as a refusal, if Docker does not answer", async () => {
+test("the check before a volume move fails with 'unavailable', not 'conflict', if Docker does not respond", async () => {
   await expect(check({ to: host("n2", { isDockerDown: true }) })).rejects.toMatchObject({ code: "unavailable" });
 });

@@ -1,4 +1,4 @@
-// OpenSSH's configuration and known hosts, as davit reads them.
+// Tests how davit reads OpenSSH's config and known_hosts files.
 
 import { createHmac } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -25,38 +25,41 @@ function options(more: Partial<ResolveOptions> = {}): ResolveOptions {
   return { home, configFile: join(home, ".ssh/config"), environment: {}, ...more };
 }
 
-describe("what a user types", () => {
-  test("user, host and port are cut apart, IPv6 in brackets", () => {
+describe("SSH targets", () => {
+  test("an SSH target is split into user, host and port, with IPv6 addresses in brackets", () => {
     expect(parseTarget("admin@web-1:2222")).toEqual({ user: "admin", host: "web-1", port: 2222 });
     expect(parseTarget("10.0.0.11")).toEqual({ host: "10.0.0.11" });
     expect(parseTarget("ssh://root@[fd00::1]:22")).toEqual({ user: "root", host: "fd00::1", port: 22 });
   });
 
-  test.each(["", "@host", "a b", "-oProxyCommand=x", "host:99999", "host;id"])("%j is refused", (text) => {
-    expect(() => parseTarget(text)).toThrow("write [user@]host[:port]");
-  });
+  test.each(["", "@host", "a b", "-oProxyCommand=x", "host:99999", "host;id"])(
+    "%j is rejected as an SSH target",
+    (text) => {
+      expect(() => parseTarget(text)).toThrow("write [user@]host[:port]");
+    },
+  );
 });
 
 describe("~/.ssh/config", () => {
-  test("the first value counts, and what is typed comes before it", () => {
+  test("the first matching value in the SSH config wins, and values in the typed target override it", () => {
     put("config", "Host web-*\n  HostName 10.0.0.1\n  User first\n  Port 2201\nHost *\n  User second\n  Port=2202\n");
     expect(resolveTarget("web-1", options())).toMatchObject({ host: "10.0.0.1", user: "first", port: 2201 });
     expect(resolveTarget("typed@web-1:22", options())).toMatchObject({ host: "10.0.0.1", user: "typed", port: 22 });
     expect(resolveTarget("db", options())).toMatchObject({ host: "db", user: "second", port: 2202 });
   });
 
-  test("a pattern with an exclamation mark excludes", () => {
+  test("a Host pattern that starts with an exclamation mark excludes matching hosts", () => {
     put("config", "Host *.lan !bad.lan\n  User lan\nHost *\n  User other\n");
     expect(resolveTarget("good.lan", options()).user).toBe("lan");
     expect(resolveTarget("bad.lan", options()).user).toBe("other");
   });
 
-  test("%h in HostName is the name as typed", () => {
+  test("%h in HostName expands to the host name as typed", () => {
     put("config", "Host web\n  HostName %h.example.org\n");
     expect(resolveTarget("web", options()).host).toBe("web.example.org");
   });
 
-  test("key files add up, and those with a passphrase are named instead of sent", () => {
+  test("IdentityFile entries accumulate, and a private key with a passphrase is reported as skipped instead of being sent", () => {
     put("one", "-----BEGIN PRIVATE KEY-----\none\n");
     put("two", "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n");
     put("two.pub", "ssh-rsa AAAA two");
@@ -69,7 +72,7 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("an identity from the command line is the only one offered", () => {
+  test("an identity file from the command line is the only key offered", () => {
     put("config", "Host *\n  IdentityFile ~/.ssh/one\n");
     put("one", "one");
     put("mine", "mine");
@@ -79,7 +82,7 @@ describe("~/.ssh/config", () => {
     expect(() => resolveTarget("web", options({ identityFiles: ["/no/such"] }))).toThrow("there is no such file");
   });
 
-  test("ProxyJump gives the hops in order, each by its own entries, chains included", () => {
+  test("ProxyJump resolves to its hops in order, each with its own config, including chained jumps", () => {
     put(
       "config",
       "Host inner\n  ProxyJump outer\nHost outer\n  HostName 192.0.2.1\n  User jumper\n  ProxyJump edge:2022\nHost edge\n  User e\nHost two\n  ProxyJump a@x,b@y:23\n",
@@ -94,12 +97,12 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("a ProxyJump that goes in a circle is refused", () => {
+  test("a circular ProxyJump is rejected", () => {
     put("config", "Host a\n  ProxyJump b\nHost b\n  ProxyJump a\n");
     expect(() => resolveTarget("a", options())).toThrow("is circular");
   });
 
-  test("Include reads other files, relative to ~/.ssh, inside of the block where it stands", () => {
+  test("Include reads files relative to ~/.ssh and applies them only within the enclosing block", () => {
     mkdirSync(join(home, ".ssh/conf.d"));
     put("conf.d/10-web", "User included\n");
     put("config", "Host web\n  Include conf.d/*\nHost *\n  User other\n");
@@ -107,28 +110,28 @@ describe("~/.ssh/config", () => {
     expect(resolveTarget("db", options()).user).toBe("other");
   });
 
-  test("Match host is understood, other criteria are refused with file and line", () => {
+  test("Match host is supported, and an unsupported criterion is rejected with file and line", () => {
     put("config", "Host short\n  HostName real.lan\nMatch host *.lan\n  User lan\n");
     expect(resolveTarget("short", options()).user).toBe("lan");
     put("config", "\nMatch exec true\n  User x\n");
     expect(() => resolveTarget("short", options())).toThrow(/config:2: Match exec is not supported/);
   });
 
-  test("Match final, standard on Red Hat systems, is read once the real name is known", () => {
-    // as /etc/ssh/ssh_config.d/50-redhat.conf
+  test("Match final, which Red Hat systems use by default, is evaluated after the real host name is resolved", () => {
+    // Modelled on /etc/ssh/ssh_config.d/50-redhat.conf.
     put("redhat", "Match final all\n  GSSAPIAuthentication yes\n  User last\nHost *.lan\n  Port 2201\n");
     put("config", "Host short\n  HostName real.lan\nHost *\n  Include redhat\n");
     expect(resolveTarget("short", options())).toMatchObject({ host: "real.lan", user: "last", port: 2201 });
   });
 
-  test("Match user and a negated criterion are understood", () => {
+  test("Match user and negated Match criteria are supported", () => {
     put("config", 'Match user deploy !host=bad.lan\n  Port 2201\nMatch "localuser" nobody-here\n  Port 1\n');
     expect(resolveTarget("deploy@web", options()).port).toBe(2201);
     expect(resolveTarget("deploy@bad.lan", options()).port).toBe(22);
     expect(resolveTarget("root@web", options()).port).toBe(22);
   });
 
-  test("a condition that cannot be judged is no error where nothing hangs on it", () => {
+  test("an unsupported Match criterion is ignored when it cannot affect the result", () => {
     put("config", 'Match exec "test -e /vpn"\n  ForwardAgent yes\nHost web\n  User web\n');
     expect(resolveTarget("web", options()).user).toBe("web");
     put("config", "Match host db exec true\n  User x\n");
@@ -136,7 +139,7 @@ describe("~/.ssh/config", () => {
     expect(() => resolveTarget("db", options())).toThrow("Match exec is not supported");
   });
 
-  test("of ProxyCommand and ProxyJump the first one counts, also if it says none", () => {
+  test("the first of ProxyCommand and ProxyJump wins, even if its value is none", () => {
     put("config", "Host web\n  ProxyCommand none\nHost db\n  ProxyJump none\nHost *\n  ProxyJump edge\n");
     expect(resolveTarget("web", options()).jump).toEqual([]);
     expect(resolveTarget("db", options()).jump).toEqual([]);
@@ -144,7 +147,7 @@ describe("~/.ssh/config", () => {
     expect(resolveTarget("web", options()).jump).toEqual([]);
   });
 
-  test("tokens and variables in paths stand for what ssh puts there", () => {
+  test("tokens and environment variables in SSH config paths are expanded as ssh expands them", () => {
     const { username, uid } = userInfo();
     const name = `key-web.lan-web-2222-admin-${username}-${uid}-%-work`;
     put(name, "one");
@@ -157,7 +160,7 @@ describe("~/.ssh/config", () => {
     expect(resolved.agentSocket).toBe(`${home}/.ssh/agent-web.sock`);
   });
 
-  test("a key on a security device is passed over and named", () => {
+  test("an SSH key that needs a hardware security key is skipped and reported", () => {
     const blob = Buffer.from("openssh-key-v1\0\0\0\0\u0004none\0\0\0\u0004none\0\0\0\u001ask-ssh-ed25519@openssh.com");
     put(
       "id_ed25519_sk",
@@ -174,7 +177,7 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("with a HostKeyAlias the known key of that name counts, and no other", () => {
+  test("with HostKeyAlias, only the known host key of the alias is used", () => {
     put("config", "Host web\n  HostName 192.0.2.1\n  Port 2222\n  HostKeyAlias shop\n");
     put("known_hosts", "shop ssh-ed25519 AAAAshop\n[192.0.2.1]:2222 ssh-ed25519 AAAAold\n");
     const { knownHosts } = resolveTarget("web", options());
@@ -183,13 +186,13 @@ describe("~/.ssh/config", () => {
     expect(judgeHostKey(parseKnownHosts(knownHosts.join("\n")), address, "AAAAshop").kind).toBe("known");
   });
 
-  test("ProxyCommand is refused for the host that would use it, and for no other", () => {
+  test("ProxyCommand is rejected only for a host that would use it", () => {
     put("config", "Host tunnel\n  ProxyCommand nc %h %p\n");
     expect(() => resolveTarget("tunnel", options())).toThrow("ProxyCommand is not supported for tunnel");
     expect(resolveTarget("web", options()).host).toBe("web");
   });
 
-  test("the agent's socket is the environment's unless IdentityAgent says otherwise", () => {
+  test("the SSH agent socket comes from SSH_AUTH_SOCK unless IdentityAgent overrides it", () => {
     put("config", "Host none\n  IdentityAgent none\nHost own\n  IdentityAgent ~/agent.sock\n");
     const environment = { SSH_AUTH_SOCK: "/tmp/agent" };
     expect(resolveTarget("web", options({ environment })).agentSocket).toBe("/tmp/agent");
@@ -197,7 +200,7 @@ describe("~/.ssh/config", () => {
     expect(resolveTarget("own", options({ environment })).agentSocket).toBe(`${home}/agent.sock`);
   });
 
-  test("known-hosts lines of the host and its hops go along, and no others", () => {
+  test("a resolved SSH target includes only the known_hosts lines of the host and its jump hosts", () => {
     put("config", "Host web\n  ProxyJump edge\n");
     put("known_hosts", "web ssh-ed25519 AAAAweb\nother ssh-ed25519 AAAAother\nedge ssh-ed25519 AAAAedge\n");
     expect(resolveTarget("web", options()).knownHosts).toEqual([
@@ -206,7 +209,7 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("an OpenSSH key is known to be encrypted by its cipher", () => {
+  test("an OpenSSH private key is detected as encrypted by its cipher name", () => {
     const keyWith = (cipher: string): string => {
       const name = Buffer.from(cipher);
       const length = Buffer.alloc(4);
@@ -222,7 +225,7 @@ describe("~/.ssh/config", () => {
 describe("known hosts", () => {
   const address = { host: "web", port: 22 };
 
-  test("a known key is known, another one of the same host changed, and none unknown", () => {
+  test("a host key is 'known' if it matches, 'changed' if the host has a different key, and 'unknown' if the host has none", () => {
     const entries = parseKnownHosts("# comment\nweb,10.0.0.1 ssh-ed25519 AAAAone comment\n");
     expect(judgeHostKey(entries, address, "AAAAone")).toEqual({ kind: "known" });
     expect(judgeHostKey(entries, { host: "10.0.0.1", port: 22 }, "AAAAone")).toEqual({ kind: "known" });
@@ -230,13 +233,13 @@ describe("known hosts", () => {
     expect(judgeHostKey(entries, { host: "db", port: 22 }, "AAAAone")).toEqual({ kind: "unknown" });
   });
 
-  test("another port is another host", () => {
+  test("a known_hosts entry with a port does not match the same host on another port", () => {
     const entries = parseKnownHosts("[web]:2222 ssh-ed25519 AAAAone");
     expect(judgeHostKey(entries, { host: "web", port: 2222 }, "AAAAone").kind).toBe("known");
     expect(judgeHostKey(entries, address, "AAAAone").kind).toBe("unknown");
   });
 
-  test("a key that is known of the host without a port is believed on another port; a different one there is unknown", () => {
+  test("a known_hosts entry without a port also vouches for its key on other ports, where a different key counts as unknown", () => {
     const address2222 = { host: "web", port: 2222 };
     const lines = knownHostLinesFor("web ssh-ed25519 AAAAone\ndb ssh-ed25519 AAAAdb", address2222);
     expect(lines).toEqual(["web ssh-ed25519 AAAAone"]);
@@ -245,7 +248,7 @@ describe("known hosts", () => {
     expect(judgeHostKey(entries, address2222, "AAAAtwo").kind).toBe("unknown");
   });
 
-  test("hashed names are compared by their hash", () => {
+  test("hashed host names in known_hosts are matched by their hash", () => {
     const salt = Buffer.from("salty salt salted 20");
     const hash = createHmac("sha1", salt).update("[web]:2222").digest("base64");
     const entries = parseKnownHosts(`|1|${salt.toString("base64")}|${hash} ssh-ed25519 AAAAone`);
@@ -253,24 +256,24 @@ describe("known hosts", () => {
     expect(judgeHostKey(entries, address, "AAAAone").kind).toBe("unknown");
   });
 
-  test("a revoked key is refused even where it is known too", () => {
+  test("a revoked host key is rejected even if it is also listed as known", () => {
     const entries = parseKnownHosts("web ssh-ed25519 AAAAone\n@revoked * ssh-ed25519 AAAAone\n");
     expect(judgeHostKey(entries, address, "AAAAone")).toEqual({ kind: "revoked" });
   });
 
-  test("authorities of certificates say nothing of a plain key", () => {
+  test("a @cert-authority entry does not match a plain host key", () => {
     const entries = parseKnownHosts("@cert-authority * ssh-ed25519 AAAAca\n");
     expect(judgeHostKey(entries, address, "AAAAca")).toEqual({ kind: "unknown" });
   });
 
-  test("lines of a host are found with wildcards too", () => {
+  test("known_hosts lines with wildcards are found for a matching host", () => {
     expect(knownHostLinesFor("*.lan ssh-ed25519 AAAA\nweb ssh-ed25519 BBBB", { host: "a.lan", port: 22 })).toEqual([
       "*.lan ssh-ed25519 AAAA",
     ]);
   });
 });
 
-test("patterns know only * and ?", () => {
+test("SSH host patterns treat only * and ? as wildcards", () => {
   expect(matchesPattern("10.0.?.*", "10.0.1.200")).toBe(true);
   expect(matchesPattern("10.0.?.*", "10a0.1.200")).toBe(false);
   expect(matchesPatterns(["*", "!x"], "x")).toBe(false);

@@ -1,4 +1,4 @@
-// Connections, commands and streams against ssh2's own server on loopback.
+// Tests SSH connections, commands and streams against the server of the ssh2 package on loopback.
 
 import { createHash } from "node:crypto";
 import { createServer, type Server } from "node:net";
@@ -57,13 +57,13 @@ async function failureOf(work: Promise<unknown>): Promise<DavitError> {
   return result;
 }
 
-test("a connection with the right key gives the host's key to pin", async () => {
+test("an SSH connection with an authorised key returns the host key for pinning", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const connection = await open([hopTo(host, [key], anyKey)]);
   expect(connection.hostKey).toBe(host.hostKey);
 });
 
-test("a wrong key is refused with the keys that were tried and a way out", async () => {
+test("an SSH login with an unauthorised key fails with the list of tried keys and a hint", async () => {
   const host = await startFakeHost({ authorized: [makeKey().publicKey] });
   const failure = await failureOf(open([hopTo(host)]));
   expect(failure.code).toBe("ssh_failed");
@@ -72,20 +72,20 @@ test("a wrong key is refused with the keys that were tried and a way out", async
   expect(finalRefusal(failure)).toBe("no-access");
 });
 
-test("keys are offered one after the other until one is taken", async () => {
+test("SSH keys are offered one by one until the server accepts one", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   await open([hopTo(host, [makeKey(), makeKey(), key])]);
   expect(new Set(host.keysTried).size).toBe(3);
 });
 
-test("an unknown host key is refused with its fingerprint before any key is offered", async () => {
+test("an unknown host key is rejected with its fingerprint before any login key is offered", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(open([hopTo(host, [key], { kind: "known", knownHosts: [], acceptNew: false })]));
   expect(failure.message).toMatch(/its host key is not known: ssh-ed25519 SHA256:/);
   expect(host.keysTried).toEqual([]);
 });
 
-test("a changed host key is refused with both fingerprints, even where new ones are accepted", async () => {
+test("a changed host key is rejected with both fingerprints, even when new host keys are accepted", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const other = makeKey().publicKey;
   const failure = await failureOf(open([hopTo(host, [key], { kind: "pinned", hostKey: other })]));
@@ -97,20 +97,20 @@ test("a changed host key is refused with both fingerprints, even where new ones 
   expect(host.keysTried).toEqual([]);
 });
 
-test("a port where nothing listens is told from a host that is down", async () => {
+test("an SSH connection to a closed port reports that there is no SSH server on that port", async () => {
   const host = await startFakeHost({ authorized: [] });
   await host.close();
   const failure = await failureOf(open([hopTo(host)]));
   expect(failure.message).toContain("has no SSH server on port");
 });
 
-test("without any key the way to give one is told", async () => {
+test("an SSH connection without any key reports that there is no key to offer", async () => {
   const host = await startFakeHost({ authorized: [] });
   const failure = await failureOf(open([{ ...hopTo(host), credentials: { identities: [] } }]));
   expect(failure.message).toContain("there is no key to offer");
 });
 
-test("a key that cannot be read does not keep the others from being offered", async () => {
+test("an unreadable SSH key does not prevent the other keys from being offered", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const unread = "sk-ssh-ed25519@openssh.com AAAAGnNrLXNzaC1lZDI1NTE5QG9wZW5zc2guY29t me";
   await open([{ ...hopTo(host), credentials: { identities: [unread, key.privateKey] } }]);
@@ -118,7 +118,7 @@ test("a key that cannot be read does not keep the others from being offered", as
   expect(failure.message).toContain("cannot read the SSH key");
 });
 
-test("a host behind another is reached through it, with both host keys checked", async () => {
+test("a host is reached through its jump host, and both host keys are checked", async () => {
   const jump = await startFakeHost({ authorized: [key.publicKey] });
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const connection = await open([hopTo(jump), hopTo(host)]);
@@ -127,7 +127,7 @@ test("a host behind another is reached through it, with both host keys checked",
   expect(result.stdout).toBe("there\n");
 });
 
-test("a host behind another that goes away ends the connection", async () => {
+test("an SSH connection through a jump host closes when the target host disconnects", async () => {
   const jump = await startFakeHost({ authorized: [key.publicKey] });
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const relay = await startRelay(host.target.port);
@@ -137,7 +137,7 @@ test("a host behind another that goes away ends the connection", async () => {
   expect(await connection.closed).toBe("the host closed the connection");
 });
 
-test("a jump host that forbids forwarding is named", async () => {
+test("the error for a jump host that forbids forwarding names that host and AllowTcpForwarding", async () => {
   const jump = await startFakeHost({ authorized: [key.publicKey], allowsTcpForwarding: false });
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(open([hopTo(jump), hopTo(host)]));
@@ -145,7 +145,7 @@ test("a jump host that forbids forwarding is named", async () => {
   expect(failure.wayOut).toContain("AllowTcpForwarding");
 });
 
-test("a host that stops answering ends the connection by missed keep-alives", async () => {
+test("missed keep-alives close the SSH connection to a host that stops responding", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const relay = await startRelay(host.target.port);
   const hop = hopTo(host);
@@ -160,14 +160,14 @@ test("a host that stops answering ends the connection by missed keep-alives", as
   relay.close();
 });
 
-test("a command gives its exit code, its two outputs, and takes its input", async () => {
+test("an SSH command receives its input and returns its exit code, stdout and stderr", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
   const result = await shell.exec(["sh", "-c", "cat; echo bad >&2; exit 7"], { stdin: "a 'b'\n" });
   expect(result).toEqual({ exitCode: 7, stdout: "a 'b'\n", stderr: "bad\n" });
 });
 
-test("a large input tells how far it is, arrives whole, and ends when nobody wants it any more", async () => {
+test("a large input to an SSH command arrives intact, reports progress, and is aborted when the progress callback throws", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
   const stdin = new Uint8Array(3_000_000).map((_, at) => (at * at) % 251);
@@ -183,28 +183,28 @@ test("a large input tells how far it is, arrives whole, and ends when nobody wan
   expect(await failureOf(shell.exec(["cat"], { stdin, onSent }))).toBe(stopped);
 });
 
-test("a command that takes too long is ended with a timeout", async () => {
+test("an SSH command that exceeds its time limit fails with a timeout", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
   const failure = await failureOf(shell.exec(["sleep", "10"], { timeoutMs: 50 }));
   expect(failure.code).toBe("timeout");
 });
 
-test("output beyond a mebibyte is dropped", async () => {
+test("the output of an SSH command is truncated at one mebibyte", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
   const result = await shell.exec(["sh", "-c", "head -c 3000000 /dev/zero | tr '\\0' x"]);
   expect(result.stdout.length).toBe(1024 * 1024);
 });
 
-test("sudo's password is the first line of the input and in no command line", async () => {
+test("the sudo password never appears in a command line", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey], onCommand: (command) => command });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "sudo-password", sudoPassword: "geheim" });
   await shell.exec(["id"], { root: true });
   expect(host.commands).toEqual(["env LC_ALL=C sudo -k -S -p '' -- id"]);
 });
 
-test("a stream to a socket is forwarded where sshd allows it", async () => {
+test("a stream to a remote Unix socket uses SSH forwarding when sshd allows it", async () => {
   const dir = mkdtempSync(join(tmpdir(), "davit-dial-"));
   const path = join(dir, "echo.sock");
   const echo = createServer((socket) => socket.pipe(socket));
@@ -219,7 +219,7 @@ test("a stream to a socket is forwarded where sshd allows it", async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("where sshd forbids forwarding, the agent's own dial command carries the stream", async () => {
+test("a stream to the agent's socket falls back to davit agent dial when sshd forbids forwarding", async () => {
   const host = await startFakeHost({
     authorized: [key.publicKey],
     allowsSocketForwarding: false,
@@ -233,7 +233,7 @@ test("where sshd forbids forwarding, the agent's own dial command carries the st
   expect(host.commands).toEqual(["/usr/local/lib/davit/davit agent dial control"]);
 });
 
-test("a socket that nobody serves is an error with a way out", async () => {
+test("dialling a remote socket without a listener fails with a hint", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(dialSocket(await open([hopTo(host)]), "/nowhere/at/all.sock"));
   expect(failure.message).toContain("reach /nowhere/at/all.sock on root@127.0.0.1");

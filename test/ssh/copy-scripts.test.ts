@@ -1,4 +1,5 @@
-// The scripts that keep a second copy of a volume, run for real on directories of this machine: whatever is killed, there is one whole copy.
+// Runs the real scripts that maintain a volume replica in local directories. One complete replica must exist, whichever
+// script is killed.
 
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, test } from "vitest";
@@ -26,10 +27,10 @@ beforeEach(() => {
 afterAll(() => host.remove());
 
 const work = join(host.root, "work");
-// the other host's volume has the same name there; here both are in one directory
+// On a real host the replica has the volume's name. Here it needs another one, because both are in one directory.
 const copy = { growing: "growing", volume: "copy" };
 
-/** One pass; how many files differed. */
+/** Runs one sync pass and returns the number of files that differed. */
 async function pass(nodeId = "n1", isPaused = false): Promise<number> {
   const { run } = { run: host.run.bind(host) };
   const compared = await run(
@@ -52,13 +53,13 @@ function place(transferId: string, replaces = true): Promise<Buffer> {
 
 const listOf = (volume: string): string => host.sh(`cd volumes/${volume}/_data; ${LIST}`);
 
-test("a copy follows its volume: only changes are sent, and until they are complete the earlier copy stays as it was", async () => {
+test("a sync sends only the changes to a volume replica, and the previous replica stays intact until the new one is in place", async () => {
   expect(await pass()).toBeGreaterThan(0);
   await place("t1", false);
   expect(listOf("copy")).toBe(listOf("data"));
   expect(await pass()).toBe(0);
   const before = listOf("copy");
-  // the same size and time as before: only the kernel's own time of the change tells
+  // Size and mtime stay the same, so only the ctime reveals the change.
   host.sh(
     "cd volumes/data/_data; touch -r three mark; echo 4 > three; touch -r mark three; rm mark two; chmod 600 a/one; ln three b/new",
   );
@@ -69,11 +70,11 @@ test("a copy follows its volume: only changes are sent, and until they are compl
   expect(listOf("copy")).toBe(listOf("data"));
   expect(host.sh("stat -c %h volumes/copy/_data/a/one volumes/copy/_data/three; ls volumes")).toBe("2\n2\ncopy\ndata");
   expect(await pass()).toBe(0);
-  // times of another node say nothing
+  // Timestamps from another node are not comparable, so all files are sent.
   expect(await pass("n2")).toBeGreaterThan(4);
 });
 
-test("the second copy of an empty volume is created, and follows the mode of its folder", async () => {
+test("a replica of an empty volume is created, and follows changes to the mode of the volume's folder", async () => {
   host.sh("cd volumes/data; rm -r _data; mkdir -m 750 _data");
   await pass();
   await place("t1", false);
@@ -85,7 +86,7 @@ test("the second copy of an empty volume is created, and follows the mode of its
   expect(host.sh("stat -c %a volumes/copy/_data")).toBe("700");
 });
 
-test("a copy that is killed in the middle, and goes on, is complete in the end; the earlier one is whole at any time", async () => {
+test("a replica sync that is killed midway completes on the next pass, and the previous replica stays intact throughout", async () => {
   await pass();
   await place("t1", false);
   const earlier = listOf("copy");
@@ -103,7 +104,7 @@ test("a copy that is killed in the middle, and goes on, is complete in the end; 
   }
 });
 
-test("containers of the volumes are paused, with a timer that lets them go on in any case; one that ran meanwhile is noticed", async () => {
+test("a volume's containers are paused with a timer that always unpauses them, and a container that resumed early is detected", async () => {
   host.sh("echo data > running/db; echo logs > running/db2; echo other > running/web");
   await host.run(pauseArgv(work, 10, ["data", "logs"]));
   expect(host.sh("ls running paused; cat timers")).toMatch(

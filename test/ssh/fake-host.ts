@@ -1,4 +1,5 @@
-// A host for tests: ssh2's own server on a loopback port, which runs commands with the real /bin/sh and can be told to misbehave.
+// Provides a fake SSH host for tests: the server of the ssh2 package on a loopback port. It runs commands with the real
+// /bin/sh and can simulate failures.
 
 import { spawn } from "node:child_process";
 import { type AddressInfo, connect as connectLocal, createServer, type Socket } from "node:net";
@@ -12,18 +13,18 @@ export function makeKey(): SshKeyPair {
 }
 
 export type FakeHostOptions = {
-  /** Public key lines that may log in. */
+  /** The public key lines that are allowed to log in. */
   readonly authorized: readonly string[];
   readonly allowsSocketForwarding?: boolean;
   readonly allowsTcpForwarding?: boolean;
-  /** Runs instead of a shell. */
+  /** Produces a command's output instead of running it in a shell. */
   readonly onCommand?: (command: string) => string;
 };
 
 export type FakeHost = {
   readonly target: SshTarget;
   readonly hostKey: string;
-  /** Command lines as they came. */
+  /** The command lines that the host received. */
   readonly commands: string[];
   readonly keysTried: string[];
   close(): Promise<void>;
@@ -31,7 +32,7 @@ export type FakeHost = {
 
 const servers = new Set<Server>();
 
-/** Starts a host; `closeFakeHosts` ends all of them. */
+/** Starts a fake host. `closeFakeHosts` stops all of them. */
 export async function startFakeHost(options: FakeHostOptions): Promise<FakeHost> {
   const key = makeKey();
   const commands: string[] = [];
@@ -123,18 +124,18 @@ function acceptSessions(client: ServerConnection, options: FakeHostOptions, comm
     socket.on("error", () => channel.close());
     channel.on("error", () => socket.destroy());
     channel.pipe(socket).pipe(channel, { end: false });
-    // OpenSSH tells that the far side has ended, and leaves the channel open until the near side ends too
+    // Like OpenSSH, send EOF when the target closes, and keep the channel open until the client closes it too.
     socket.on("end", () => channel.eof());
   });
 }
 
 export type Relay = {
   readonly port: number;
-  /** Passes nothing on any more, in either direction, and closes nothing. */ cut(): void;
+  /** Drops all further data in both directions without closing the connections. */ cut(): void;
   close(): void;
 };
 
-/** A wire to a host that can be cut. */
+/** Starts a TCP relay to a host. The test can cut it to simulate a network failure. */
 export async function startRelay(port: number, host = "127.0.0.1"): Promise<Relay> {
   const sockets = new Set<Socket>();
   let isCut = false;

@@ -1,11 +1,11 @@
-// Frames over a stream of bytes: cut anywhere, too long, broken.
+// Tests frames over a byte stream, including split, oversized and malformed frames.
 
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
 import type { AgentFrame, CoordinatorFrame } from "../../src/core/protocol/frames.ts";
 import { openFrameStream } from "../../src/ssh/frame-stream.ts";
 
-/** A stream whose far side reads when it is told. */
+/** Creates a stream whose peer reads only when the test calls `readOne`. */
 function makeWire(): { duplex: Duplex; written: string[]; readOne: () => void } {
   const written: string[] = [];
   const waiting: (() => void)[] = [];
@@ -22,7 +22,7 @@ function makeWire(): { duplex: Duplex; written: string[]; readOne: () => void } 
 const never = new Promise<string>(() => undefined);
 const bye = (length: number): CoordinatorFrame => ({ type: "bye", message: "x".repeat(length) });
 
-test("frames are written in order, the next when the one before is gone", () => {
+test("frames are written in order, each after the previous write has completed", () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   stream.send(bye(1));
@@ -32,7 +32,7 @@ test("frames are written in order, the next when the one before is gone", () => 
   expect(wire.written.map((text) => JSON.parse(text) as unknown)).toEqual([bye(1), bye(2)]);
 });
 
-test("one frame may be larger than the queue's limit, for only what waits behind it counts", () => {
+test("a frame that is being written may exceed the queue limit, because only queued frames count", () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   const reasons: string[] = [];
@@ -42,7 +42,7 @@ test("one frame may be larger than the queue's limit, for only what waits behind
   expect(reasons).toEqual([]);
 });
 
-test("one larger than the limit may wait behind another, with small ones after it, and no second one", () => {
+test("one oversized frame may be queued along with small ones, but a second one closes the stream", () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   const reasons: string[] = [];
@@ -56,7 +56,7 @@ test("one larger than the limit may wait behind another, with small ones after i
   expect(reasons).toHaveLength(1);
 });
 
-test("a stream whose other side reads no more is closed as stuck", () => {
+test("a frame stream whose peer stops reading is closed as stuck", () => {
   const wire = makeWire();
   let released = 0;
   const stream = openFrameStream(wire.duplex, never, () => (released += 1));
@@ -68,7 +68,7 @@ test("a stream whose other side reads no more is closed as stuck", () => {
   expect(released).toBe(1);
 });
 
-test("frames that come are given in order, however the bytes are cut", async () => {
+test("incoming frames are delivered in order, however the bytes are split", async () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   const frames: AgentFrame[] = [];
@@ -87,7 +87,7 @@ test("frames that come are given in order, however the bytes are cut", async () 
   ]);
 });
 
-test("bytes that are no frames close the stream with the reason", async () => {
+test("input that is not a valid frame closes the stream with the reason", async () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   stream.onFrame(() => undefined);
@@ -96,7 +96,7 @@ test("bytes that are no frames close the stream with the reason", async () => {
   expect(await reason).toContain("not JSON");
 });
 
-test("the connection's end is the reason that is told", async () => {
+test("a frame stream reports the connection's close reason as its own", async () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, Promise.resolve("the host stopped answering"), () => undefined);
   expect(await new Promise<string>((resolve) => stream.onClose(resolve))).toBe("the host stopped answering");

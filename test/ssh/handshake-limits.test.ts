@@ -1,10 +1,10 @@
-// The cap on parallel SSH handshakes.
+// Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
 import { Semaphore, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { nextReconnectMs } from "../../src/ssh/reconnect.ts";
 
-/** Work that ends when it is told, and counts how many are under way. */
+/** Creates jobs that finish when the test says so, and counts how many run at once. */
 function makeWork(): { start: () => Promise<void>; finishOne: () => void; peak: () => number; running: () => number } {
   const ends: (() => void)[] = [];
   let running = 0;
@@ -26,7 +26,7 @@ async function settle(): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await Promise.resolve();
 }
 
-test("no more than four handshakes knock at one sshd at once, and all get their turn", async () => {
+test("at most four SSH handshakes run against one sshd at once, and all of them run eventually", async () => {
   const handshakeLimits = new HandshakeLimits();
   const work = makeWork();
   const all = Promise.all(Array.from({ length: 10 }, () => handshakeLimits.run("10.0.0.11:22", work.start)));
@@ -39,7 +39,7 @@ test("no more than four handshakes knock at one sshd at once, and all get their 
   expect(work.peak()).toBe(4);
 });
 
-test("no more than sixteen handshakes go on at once over all hosts", async () => {
+test("at most sixteen SSH handshakes run at once across all hosts", async () => {
   const handshakeLimits = new HandshakeLimits();
   const work = makeWork();
   const all = Promise.all(Array.from({ length: 30 }, (_, host) => handshakeLimits.run(`host-${host}`, work.start)));
@@ -51,21 +51,21 @@ test("no more than sixteen handshakes go on at once over all hosts", async () =>
   expect(work.peak()).toBe(16);
 });
 
-test("a failed holder gives its place back", async () => {
+test("a job that fails releases its semaphore permit", async () => {
   const gate = new Semaphore(1);
   await expect(gate.run(() => Promise.reject(new Error("no")))).rejects.toThrow("no");
   expect(gate.tryEnter()).toBe(true);
   expect(gate.tryEnter()).toBe(false);
 });
 
-test("the first reconnect is at once, the next within a second each, later ones within fifteen", () => {
+test("the first reconnect is immediate, the next eight wait at most one second, and later ones at most fifteen", () => {
   expect(nextReconnectMs(0, 0.99)).toBe(0);
   for (let attempt = 1; attempt <= 8; attempt++) expect(nextReconnectMs(attempt, 0.999)).toBeLessThanOrEqual(1_000);
   expect(nextReconnectMs(40, 0.999)).toBeLessThanOrEqual(15_000);
   expect(nextReconnectMs(40, 0)).toBe(7_500);
 });
 
-test("the fraction spreads tries over half of the wait", () => {
+test("jitter spreads reconnect attempts over the second half of the delay", () => {
   expect(nextReconnectMs(5, 0)).toBe(500);
   expect(nextReconnectMs(5, 0.5)).toBe(750);
 });

@@ -1,4 +1,4 @@
-// A sound, bare Debian 12 as the preflight script tells of it, and the cluster that it is to join.
+// Provides preflight fixtures: the facts of a healthy, minimal Debian 12 host, and the cluster that it joins.
 
 import { type HostFacts, parseFacts } from "../../src/ssh/bootstrap/facts.ts";
 import type { PreflightContext } from "../../src/ssh/bootstrap/findings.ts";
@@ -16,7 +16,7 @@ export const context: PreflightContext = {
   wallErrorMs: 50,
 };
 
-/** What the script says on a sound, bare Debian 12. */
+/** The output of the preflight script on a healthy, minimal Debian 12 host. */
 const DEBIAN_12: Readonly<Record<string, string>> = {
   time: String(NOW_MS),
   uid: "0",
@@ -53,14 +53,14 @@ const DEBIAN_12: Readonly<Record<string, string>> = {
   end: "",
 };
 
-/** What the script says on a sound host but for these sections. */
+/** Returns the script's output for a healthy host, with these sections replaced. */
 export function answerOf(changes: Readonly<Record<string, string>>): string {
   return Object.entries({ ...DEBIAN_12, ...changes })
     .map(([name, text]) => `=== ${name}\n${text}\n`)
     .join("");
 }
 
-/** A sound host but for these sections of its answer. */
+/** Returns the parsed facts of a healthy host, with these sections of the output replaced. */
 export function factsOf(changes: Readonly<Record<string, string>> = {}): HostFacts {
   return parseFacts(answerOf(changes));
 }

@@ -1,10 +1,14 @@
-// What davit deletes with a host's own engine: the volume that was asked for, and nothing that is somebody else's.
+// Tests volume operations on a host's container engine. davit must delete only the requested volume, and never one that
+// belongs to others.
 
 import { expect, test } from "vitest";
 import type { ExecResult, HostCommands } from "../../src/ports/host-shell.ts";
 import { deleteVolume, listVolumes, volumeSizes } from "../../src/ssh/host-volumes.ts";
 
-/** An engine with volumes, by the cluster whose davit made them, and containers that hold some. */
+/**
+ * A fake engine. `volumes` maps each volume to the cluster that created it, and `holders` maps volumes to the
+ * containers that use them.
+ */
 function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string, string>> = {}): HostCommands {
   const done = (stdout = ""): ExecResult => ({ exitCode: 0, stdout, stderr: "" });
   return {
@@ -25,7 +29,7 @@ function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string,
 
 const ASKED = { volume: "data", clusterId: "ours" };
 
-test("a volume that a task had is deleted, whoever made it; another one only if this cluster did", async () => {
+test("a volume that a task used is deleted whoever created it, and an unused one only if this cluster created it", async () => {
   const volumes = new Map([
     ["data", ""],
     ["data-2", "ours"],
@@ -39,12 +43,12 @@ test("a volume that a task had is deleted, whoever made it; another one only if 
   expect([...volumes]).toEqual([]);
 });
 
-test("who holds a volume is named", async () => {
+test("deleting a volume that is in use fails with the name of the container that uses it", async () => {
   const engine = engineOf(new Map([["data", "ours"]]), { data: "backup" });
   await expect(deleteVolume(engine, { ...ASKED, wasUsed: true })).rejects.toThrow("container backup has it");
 });
 
-test("sizes of volumes that are counted when the time is over are known, the others are not", async () => {
+test("measuring volume sizes returns the sizes that were complete before the timeout", async () => {
   const engine: HostCommands = {
     target: "n1",
     exec: async (argv) => {
@@ -55,7 +59,7 @@ test("sizes of volumes that are counted when the time is over are known, the oth
   expect(await volumeSizes(engine, ["data", "logs"])).toEqual(new Map([["data", 8_192]]));
 });
 
-test("an engine that does not answer has not lost its volumes", async () => {
+test("deleting a volume fails when the engine does not respond, instead of treating the volume as gone", async () => {
   const engine: HostCommands = {
     target: "n1",
     exec: async () => ({ exitCode: 1, stdout: "", stderr: "Cannot connect to the Docker daemon\n" }),

@@ -1,4 +1,4 @@
-// Key pairs in OpenSSH's format.
+// Tests the generation of key pairs in OpenSSH's format.
 
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -8,14 +8,14 @@ import { expect, test } from "vitest";
 import { publicKeyLine } from "./public-key.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";
 
-test("every key that is made can be read again, and gives its own public half", () => {
+test("every generated SSH private key can be parsed and yields its own public key", () => {
   for (let count = 0; count < 1_000; count++) {
     const pair = createKeyPair("davit");
     expect(publicKeyLine(pair.privateKey)).toBe(pair.publicKey.replace(/ davit$/, ""));
   }
 });
 
-test("OpenSSH reads a key that was made", () => {
+test("ssh-keygen can read a generated private key", () => {
   const dir = mkdtempSync(join(tmpdir(), "davit-key-"));
   const path = join(dir, "key");
   const pair = createKeyPair("a comment");

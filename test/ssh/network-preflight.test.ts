@@ -1,4 +1,5 @@
-// What the network between nodes asks of a host before it joins: kernel, port, addresses, programs, and the host's own firewall.
+// Tests the network requirements that a host must meet before it joins: kernel modules, ports, addresses, tools and the
+// host's firewall.
 
 import { describe, expect, test } from "vitest";
 import { CLOSE_FIREWALL } from "../../src/ssh/bootstrap/host-firewall.ts";
@@ -8,9 +9,9 @@ import { context, factsOf } from "./host-facts.ts";
 
 const FEATURES = "overlay yes\nbridge yes\nveth yes\nnf_tables yes\nvxlan yes\nbr_netfilter yes\nwireguard";
 
-describe("judging a host", () => {
+describe("network preflight checks", () => {
   test.each(["nf_tables", "vxlan", "br_netfilter"])(
-    "a kernel without %s cannot join, and is told what needs it",
+    "a host whose kernel lacks %s cannot join, and the finding explains what needs it",
     (name) => {
       const [finding] = judgePreflight(
         factsOf({ features: `${FEATURES} yes`.replace(`${name} yes`, `${name} no`) }),
@@ -21,7 +22,7 @@ describe("judging a host", () => {
     },
   );
 
-  test("an address or route in the cluster's pool is named with its link; davit's own are none", () => {
+  test("a host address or route that overlaps the cluster's pool is reported with its interface, unless it is davit's own", () => {
     const addresses =
       "lo 127.0.0.1/8\neth0 192.0.2.11/24\nvpn0 10.210.77.1/24\ndavit0 10.210.1.1/24\ndavit-wg 10.210.0.1/32";
     const [finding] = judgePreflight(
@@ -33,7 +34,7 @@ describe("judging a host", () => {
     );
   });
 
-  test("on a node the loopback device leads to addresses of services; elsewhere such a route is in the way", () => {
+  test("a loopback route to service addresses is accepted on an existing node and is a conflict on any other host", () => {
     const routes = "lo 10.210.224.0/19";
     const isInTheWay = (node?: string): boolean =>
       judgePreflight(factsOf({ routes, ...(node === undefined ? {} : { node }) }), context).some(
@@ -42,7 +43,7 @@ describe("judging a host", () => {
     expect([isInTheWay(), isInTheWay("n1")]).toEqual([true, false]);
   });
 
-  test("something else on the mesh's port is in the way; the mesh itself is not, nor anything without encryption", () => {
+  test("a listener on the mesh port is a conflict, unless it is the mesh itself or encryption is off", () => {
     const listening = "udp 00000000:CA6C";
     expect(judgePreflight(factsOf({ listening }), context)[0]?.message).toContain("uses UDP port 51820");
     expect(judgePreflight(factsOf({ listening, addresses: "davit-wg 10.210.0.1/32" }), context)).toEqual([]);
@@ -51,7 +52,7 @@ describe("judging a host", () => {
     );
   });
 
-  test("what has a port that services are published on is in the way, each with its service; on a node that is one already it is not", () => {
+  test("a listener on a published port blocks the join and is reported with the service, unless the host is already a node", () => {
     const published = new Map([
       ["tcp/8100", "shop_web"],
       ["udp/9000", "log_in"],
@@ -67,22 +68,22 @@ describe("judging a host", () => {
     expect(judgePreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
   });
 
-  test("a host that is joined by an address of IPv6 is told to give another", () => {
+  test("a host that is joined by an IPv6 address is reported, because nodes connect over IPv4", () => {
     expect(judgePreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
       where: "mesh",
       message: "2001:db8::11 is an IPv6 address, but nodes connect to each other with IPv4",
     });
   });
 
-  test("an active firewall of the host's own is told, with what will be opened", () => {
+  test("an active host firewall is reported with the ports that davit will open", () => {
     const [finding] = judgePreflight(factsOf({ firewalls: "ufw" }), context);
     expect(finding).toMatchObject({ where: "firewall", stops: false, message: "ufw is active on the host" });
     expect(finding?.wayOut).toContain("51820/udp");
   });
 });
 
-describe("programs of the network", () => {
-  test("those that are missing come by the host's package manager", () => {
+describe("network tools", () => {
+  test("missing network tools are installed with the host's package manager", () => {
     expect(planTools(factsOf())).toEqual({
       kind: "install",
       with: "apt",
@@ -91,7 +92,7 @@ describe("programs of the network", () => {
     expect(planTools(factsOf({ tools: "ip\nnft\nwg\nconntrack\nhaproxy" }))).toEqual({ kind: "present" });
   });
 
-  test("where the kernel's own encryption was not found, the program for it comes too", () => {
+  test("wireguard-go is installed when WireGuard is not found in the kernel", () => {
     for (const answer of ["no", "unknown"])
       expect(
         planTools(factsOf({ features: `${FEATURES} ${answer}`, tools: "ip\nnft\nwg\nconntrack\nhaproxy" })),
@@ -100,7 +101,7 @@ describe("programs of the network", () => {
       });
   });
 
-  test("a distribution without that program is told, and a host without a package manager too", () => {
+  test("preflight reports a host that cannot get WireGuard, and one that lacks both network tools and a package manager", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
     expect(judgePreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };
@@ -108,8 +109,8 @@ describe("programs of the network", () => {
   });
 });
 
-describe("the host's own firewall", () => {
-  test("ufw gets rules that its lists show by name", () => {
+describe("the host's firewall", () => {
+  test("the ufw rules for the mesh have the comment davit-mesh", () => {
     const plan = planFirewall(factsOf({ firewalls: "ufw" }), context.mesh);
     expect(plan?.commands.map((argv) => argv.join(" "))).toEqual([
       "ufw allow 51820/udp comment davit-mesh",
@@ -120,7 +121,7 @@ describe("the host's own firewall", () => {
     expect(CLOSE_FIREWALL).toContain("comment 'davit-mesh'");
   });
 
-  test("firewalld gets them now and for good, without a reload that would take the engine's", () => {
+  test("firewalld gets both runtime and permanent rules, without a reload that would drop Docker's rules", () => {
     const lines = planFirewall(factsOf({ firewalls: "firewalld" }), context.mesh)?.commands.map((argv) =>
       argv.join(" "),
     );
@@ -134,7 +135,7 @@ describe("the host's own firewall", () => {
     ]);
   });
 
-  test("without encryption it is the tunnel's port, and without a firewall nothing", () => {
+  test("the VXLAN port is opened when encryption is off, and a host without a firewall gets no rules", () => {
     const open = planFirewall(factsOf({ firewalls: "ufw" }), { port: 51_820, encryption: "off" });
     expect(open?.commands[0]?.join(" ")).toBe("ufw allow 7373/udp comment davit-mesh");
     expect(planFirewall(factsOf(), context.mesh)).toBeUndefined();

@@ -1,4 +1,4 @@
-// How the preflight judges a host, from the facts that were gathered.
+// Tests how the preflight check evaluates the facts that were gathered from a host.
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
@@ -19,18 +19,18 @@ function os(id: string, version: string, name: string): string {
 
 const dnfHost = { packager: "/usr/bin/dnf", candidates: "docker-cli\nmoby-engine" };
 
-describe("reading a host's answer", () => {
-  test("ports are listed without those of loopback", () => {
+describe("parsing host facts", () => {
+  test("a host's listening ports exclude those bound to loopback", () => {
     expect(factsOf().listening).toEqual(["tcp/22", "udp/68"]);
   });
 
-  test("an answer that was cut short is refused", () => {
+  test("truncated output of the preflight script is rejected", () => {
     expect(() => parseFacts("=== time\n1\n=== os\nID=debian\n")).toThrow("cut short");
   });
 });
 
-describe("judging a host", () => {
-  test("nothing is in the way of a sound Debian 12", () => {
+describe("preflight checks", () => {
+  test("a healthy Debian 12 host passes preflight without findings", () => {
     expect(judgePreflight(factsOf(), context)).toEqual([]);
   });
 
@@ -41,7 +41,7 @@ describe("judging a host", () => {
     [os("fedora", "41", "Fedora Linux 41"), dnfHost],
     [os("rocky", "9.3", "Rocky Linux 9.3"), { ...dnfHost, candidates: "docker-ce" }],
     [os("almalinux", "9.4", "AlmaLinux 9.4"), { ...dnfHost, candidates: "docker-ce" }],
-  ])("%s is supported", (text, more) => {
+  ])("preflight accepts the distribution %s", (text, more) => {
     expect(judgePreflight(factsOf({ os: text, ...more }), context)).toEqual([]);
   });
 
@@ -50,11 +50,11 @@ describe("judging a host", () => {
     [os("arch", "", "Arch Linux"), "Arch Linux is not supported"],
     [os("debian", "11", "Debian GNU/Linux 11 (bullseye)"), "Debian GNU/Linux 11 (bullseye) is too old"],
     [os("ubuntu", "20.04", "Ubuntu 20.04.6 LTS"), "Ubuntu 20.04.6 LTS is too old"],
-  ])("%s is refused by name", (text, message) => {
+  ])("preflight rejects and names the distribution %s", (text, message) => {
     expect(judgePreflight(factsOf({ os: text }), context).map((finding) => finding.message)).toContain(message);
   });
 
-  test("all faults come at once, each with its way out", () => {
+  test("preflight reports all problems at once, each with a hint", () => {
     const findings = judgePreflight(
       factsOf({
         machine: "armv7l",
@@ -92,7 +92,7 @@ describe("judging a host", () => {
     }
   });
 
-  test("a clock that is an hour ahead is told in words, and one within the error of asking is not", () => {
+  test("preflight reports a clock offset unless it is within the measurement error", () => {
     expect(judgePreflight(factsOf({ time: String(NOW_MS + 3_600_000) }), context)[0]?.message).toBe(
       "its clock is 3600 s ahead of the coordinator's",
     );
@@ -102,13 +102,13 @@ describe("judging a host", () => {
     ]);
   });
 
-  test("davit's own bridge does not collide with its own pool", () => {
+  test("davit's own bridge does not count as a conflict with the address pool", () => {
     expect(
       judgePreflight(factsOf({ addresses: "davit0 10.210.1.1/24", routes: "davit0 10.210.1.0/24" }), context),
     ).toEqual([]);
   });
 
-  test("a host of another cluster, and one that is a node already, are refused; half a join is not", () => {
+  test("preflight rejects a host of another cluster and an existing node, but accepts a partially joined host", () => {
     const node = (clusterId: string, nodeId: string): string => JSON.stringify({ clusterId, nodeId, nodeName: "old" });
     expect(judgePreflight(factsOf({ node: node("d".repeat(25), "x") }), context)[0]?.message).toContain(
       "of another davit cluster",
@@ -122,7 +122,7 @@ describe("judging a host", () => {
     expect(judgePreflight(factsOf({ node: '{"clusterId":"d' }), context)).toEqual([]);
   });
 
-  test("a host of another cluster is taken over only when the user says so, and never from a living one", () => {
+  test("a host of another cluster is taken over only on request, and never while that cluster's coordinator is connected", () => {
     const node = JSON.stringify({ clusterId: "d".repeat(25), nodeId: "x", nodeName: "old" });
     const left = factsOf({ node, containers: "c1\nc2" });
     const [finding] = judgePreflight(left, context);
@@ -138,7 +138,7 @@ describe("judging a host", () => {
     expect(hasLeftovers(driven, { ...context, takesOver: true })).toBe(false);
   });
 
-  test("what a removed node left is cleaned, what a cut join left is gone on with", () => {
+  test("the leftovers of a removed node are cleaned up, and an interrupted join is continued", () => {
     const file = (more: object): string =>
       JSON.stringify({ clusterId: CLUSTER, nodeId: "x", nodeName: "old", ...more });
     const removed = { ...context, removed: new Set(["x"]) };
@@ -152,13 +152,13 @@ describe("judging a host", () => {
     expect(formerIdOf(factsOf({ node: file({ nodeId: "y" }) }), removed)).toBeUndefined();
   });
 
-  test("an old Docker is refused, and one of another age is used", () => {
+  test("preflight rejects a Docker that is too old and accepts a newer one", () => {
     const old = judgePreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 18.09.1 1.39\nactive" }), context);
     expect(old[0]?.message).toBe("Docker 18.09.1 is too old: it has API 1.39, but davit needs 1.41");
     expect(judgePreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 27.1.1 1.46\nactive" }), context)).toEqual([]);
   });
 
-  test("an interrupted dpkg and a held lock are told and stop nothing", () => {
+  test("an interrupted dpkg run and a held dpkg lock are reported but do not block the join", () => {
     const findings = judgePreflight(
       factsOf({ "dpkg-audit": "half configured: tini", "dpkg-lock": "812 apt-get upgrade" }),
       context,
@@ -169,19 +169,19 @@ describe("judging a host", () => {
     ]);
   });
 
-  test("sshd that forbids forwarding is told with what it costs", () => {
+  test("an sshd that forbids forwarding is reported with the resulting limits but does not block the join", () => {
     const findings = judgePreflight(factsOf({ sshd: "disableforwarding yes" }), context);
     expect(findings.map((finding) => finding.stops)).toEqual([false, false]);
     expect(findings[0]?.message).toContain("only 8 logs and commands");
   });
 
-  test("sshd that lets davit in by name or group is fine", () => {
+  test("an sshd whose AllowUsers and AllowGroups include davit passes preflight", () => {
     expect(judgePreflight(factsOf({ sshd: "allowusers root davit\nallowgroups root davit" }), context)).toEqual([]);
   });
 });
 
-describe("planning the engine", () => {
-  test("a Docker that answers is used as it is, and one that is off is started", () => {
+describe("planning the engine installation", () => {
+  test("a running Docker is used as it is, and a stopped one is started", () => {
     expect(planEngine(factsOf({ docker: "/usr/sbin/dockerd\nserver 20.10.24 1.41\nactive" }))).toEqual({
       kind: "present",
       version: "20.10.24",
@@ -189,7 +189,7 @@ describe("planning the engine", () => {
     expect(planEngine(factsOf({ docker: "/usr/sbin/dockerd\nprogram 20.10.24\ninactive" }))).toEqual({ kind: "start" });
   });
 
-  test("Debian 12 installs without recommended packages, but with what containers need of them", () => {
+  test("on Debian 12, Docker is installed without recommended packages, except those that containers need", () => {
     const plan = planEngine(factsOf({ apparmor: "Y" }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(installArgv(plan).join(" ")).toBe(
@@ -198,7 +198,7 @@ describe("planning the engine", () => {
     expect(plan.refresh).toBe(false);
   });
 
-  test("Debian 13 installs the client too, which docker.io no longer brings", () => {
+  test("on Debian 13, docker-cli is installed too, because docker.io no longer includes it", () => {
     const plan = planEngine(factsOf({ os: os("debian", "13", "Debian GNU/Linux 13") }));
     expect(plan).toMatchObject({
       kind: "install",
@@ -206,14 +206,14 @@ describe("planning the engine", () => {
     });
   });
 
-  test("package lists are fetched first where there are none", () => {
+  test("the package lists are updated first on a host that has none", () => {
     const plan = planEngine(factsOf({ candidates: "" }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(plan.refresh).toBe(true);
     expect(refreshArgv(plan)?.join(" ")).toBe("apt-get -q -o Acquire::Retries=3 update");
   });
 
-  test("Fedora installs Moby with dnf", () => {
+  test("on Fedora, Moby is installed with dnf", () => {
     const plan = planEngine(factsOf({ os: os("fedora", "41", "Fedora Linux 41"), ...dnfHost }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(installArgv(plan).join(" ")).toBe("dnf -y --setopt=install_weak_deps=False install moby-engine docker-cli");
@@ -221,14 +221,14 @@ describe("planning the engine", () => {
     expect(installScript(plan)).not.toContain("dpkg");
   });
 
-  test("Rocky without Docker's repository is told to add it", () => {
+  test("preflight reports a Rocky Linux host on which no repository offers Docker", () => {
     const facts = factsOf({ os: os("rocky", "9.3", "Rocky Linux 9.3"), packager: "/usr/bin/dnf", candidates: "" });
     expect(judgePreflight(facts, context)).toMatchObject([
       { where: "engine", message: "no repository of Rocky Linux 9.3 offers Docker" },
     ]);
   });
 
-  test("the installation repairs dpkg, waits for its lock, and sets up the daemon before it starts", () => {
+  test("the install script writes daemon.json, waits for the dpkg lock, repairs dpkg, installs Docker and starts it, in that order", () => {
     const plan = planEngine(factsOf());
     if (plan.kind !== "install") throw new Error(plan.kind);
     const script = installScript(plan);
@@ -244,9 +244,9 @@ describe("planning the engine", () => {
   });
 });
 
-describe("the engine's settings", () => {
+describe("Docker daemon settings", () => {
   const logs = { "log-driver": "json-file", "log-opts": { "max-size": "10m", "max-file": "3" } };
-  /** As Fedora's package brings it. */
+  /** The file as Fedora's package ships it. */
   const FEDORA = `# Modify these options if you want to change the way the docker daemon runs
 OPTIONS="--selinux-enabled \\
   --log-driver=journald \\
@@ -261,7 +261,7 @@ OPTIONS="--selinux-enabled \\
     ["they set how logs are kept", "OPTIONS=--log-driver=journald", { "live-restore": true }],
     ["they keep containers running", "OPTIONS=--live-restore", logs],
     ["they are comments", "#OPTIONS=--live-restore --log-driver=x", { "live-restore": true, ...logs }],
-  ])("repeat no flag that the engine is started with: %s", (_, options, expected) => {
+  ])("daemon.json repeats no flag that Docker is started with: %s", (_, options, expected) => {
     const root = mkdtempSync(join(tmpdir(), "settings-"));
     mkdirSync(join(root, "etc/sysconfig"), { recursive: true });
     mkdirSync(join(root, "etc/docker"));
@@ -271,7 +271,7 @@ OPTIONS="--selinux-enabled \\
   });
 });
 
-test("networks overlap when one holds the other", () => {
+test("two networks overlap when one contains the other", () => {
   expect(overlaps("10.210.0.0/16", "10.210.7.0/24")).toBe(true);
   expect(overlaps("10.0.0.0/8", "10.210.0.0/16")).toBe(true);
   expect(overlaps("10.210.0.0/16", "10.211.0.0/16")).toBe(false);

@@ -2,7 +2,7 @@
 
 import ssh2 from "ssh2";
 
-/** The public half of an unencrypted private key, as an OpenSSH line. */
+/** Returns the public key of an unencrypted private key as an OpenSSH line. */
 export function publicKeyLine(privateKey: string): string {
   const key = ssh2.utils.parseKey(privateKey);
   if (key instanceof Error) throw key;

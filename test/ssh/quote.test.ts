@@ -1,11 +1,11 @@
-// Quoting for a remote shell.
+// Tests the quoting of commands for a remote shell.
 
 import { spawnSync } from "node:child_process";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { quoteArgv, quoteWord, rootArgv } from "../../src/ssh/quote.ts";
 
-test("a shell splits a quoted argv into the same words, whatever they hold", () => {
+test("a shell splits a quoted argv into the original arguments, whatever characters they contain", () => {
   const word = fc
     .oneof(fc.string({ unit: "binary" }), fc.stringMatching(/^[ '"`$\\\n!*?~#;&|<>(){}[\]=-]*$/))
     .map((text) => text.replaceAll("\0", ""));
@@ -21,13 +21,13 @@ test("a shell splits a quoted argv into the same words, whatever they hold", () 
   );
 });
 
-test("plain words stay readable and others are put into single quotes", () => {
+test("shell quoting leaves plain arguments unchanged and puts others in single quotes", () => {
   expect(quoteArgv(["systemctl", "enable", "--now", "docker"])).toBe("systemctl enable --now docker");
   expect(quoteWord("it's")).toBe(String.raw`'it'\''s'`);
   expect(quoteWord("")).toBe("''");
 });
 
-test("sudo is told to forget a remembered password, so that it reads one exactly when one is sent", () => {
+test("sudo runs with -k to ignore cached credentials, so it reads a password exactly when one is sent", () => {
   expect(rootArgv("is-root", ["id"])).toEqual(["id"]);
   expect(rootArgv("sudo", ["id"])).toEqual(["env", "LC_ALL=C", "sudo", "-k", "-n", "--", "id"]);
   expect(rootArgv("sudo-password", ["id"])).toEqual(["env", "LC_ALL=C", "sudo", "-k", "-S", "-p", "", "--", "id"]);

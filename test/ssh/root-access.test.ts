@@ -1,4 +1,4 @@
-// What sudo's words mean: those of sudo 1.9 and of sudo-rs, from their sources.
+// Tests the classification of sudo's error messages. The messages come from the sources of sudo 1.9 and sudo-rs.
 
 import { expect, test } from "vitest";
 import { sudoAnswer } from "../../src/ssh/root-access.ts";
@@ -12,6 +12,6 @@ test.each([
   ["refused", "Sorry, user admin is not allowed to execute '/usr/bin/true' as root on web-1."],
   ["refused", "sudo: I'm sorry admin. I'm afraid I can't do that"],
   ["refused", "sudo: /etc/sudo.conf is owned by uid 1000, should be 0"],
-])("%s is what sudo means by: %s", (answer, said) => {
+])("sudo's output is classified as %s when it is: %s", (answer, said) => {
   expect(sudoAnswer(said)).toBe(answer);
 });

@@ -1,11 +1,11 @@
-// A directory of this machine on which scripts for hosts run for real. Small programs stand for the engine's command line and for systemd.
+// Runs the real host scripts in a local directory. Small fake programs replace the Docker CLI and systemd.
 
 import { execFile, type ExecFileException, spawnSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Containers are files in running/ and paused/, with the names of their volumes. */
+/** A fake Docker CLI. Each container is a file in running/ or paused/ that lists the names of its volumes. */
 const ENGINE = `#!/bin/sh
 cd ROOT
 for name; do :; done
@@ -22,12 +22,12 @@ esac
 export class ScriptHost {
   readonly root = mkdtempSync(join(tmpdir(), "davit-scripts-"));
 
-  /** Empty, as before the first script. */
+  /** Resets the directory to its initial state. */
   reset(): void {
     this.remove();
     for (const name of ["bin", "running", "paused"]) mkdirSync(join(this.root, name), { recursive: true });
     this.program("docker", ENGINE.replaceAll("ROOT", this.root));
-    // what is on the disk does not matter here, and a busy disk takes long
+    // Durability does not matter here, and a real sync is slow on a busy disk.
     this.program("sync", "#!/bin/sh\n");
     this.program("systemd-run", `#!/bin/sh\necho "$@" >> ${this.root}/timers\n`);
   }
@@ -41,14 +41,14 @@ export class ScriptHost {
     chmodSync(join(this.root, "bin", name), 0o755);
   }
 
-  /** Runs a script; throws what it said unless it ended with 0. */
+  /** Runs a script. Throws its error output if it exits with a non-zero code. */
   async run(argv: readonly string[], input?: Uint8Array): Promise<Buffer> {
     const { stdout, error } = await this.start(argv, input);
     if (error !== undefined) throw error;
     return stdout;
   }
 
-  /** Runs a script; gives its output even if it fails. */
+  /** Runs a script and returns its output even if it fails. */
   start(
     [program = "", ...words]: readonly string[],
     input: Uint8Array = new Uint8Array(),
@@ -63,7 +63,7 @@ export class ScriptHost {
     });
   }
 
-  /** Runs a command in the directory, as somebody on the host would. */
+  /** Runs a shell command in the directory, as a user of the host would. */
   sh(script: string): string {
     const { stdout, stderr, status } = spawnSync("bash", ["-ec", script], { cwd: this.root, encoding: "utf8" });
     if (status !== 0) throw new Error(stderr);
@@ -71,11 +71,11 @@ export class ScriptHost {
   }
 }
 
-/** Prints what is in a directory, with the contents of the files. */
+/** A command that lists a directory's entries with their metadata and the hashes of the files. */
 export const LIST =
   "find . -printf '%y %m %U %G %s %T@ %p %l\\n' | grep -v '^d' | sort; find . -type f -print0 | sort -z | xargs -0 -r sha256sum";
 
-/** The script, killed before its command number `at`. */
+/** Returns the script modified to kill itself before its command number `at`. */
 export function killedAt(argv: readonly string[], at: number): readonly string[] {
   const trap = `davit_n=0; trap 'davit_n=$((davit_n + 1)); [ $davit_n != ${at} ] || kill -9 $$' DEBUG\n`;
   return argv.map((word, index) => (index === 3 ? trap + word : word));

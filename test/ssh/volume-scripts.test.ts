@@ -1,4 +1,4 @@
-// The scripts that copy data of volumes, run for real on directories of this machine.
+// Runs the real scripts that copy volume data in local directories.
 
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -25,7 +25,9 @@ beforeEach(() => host.reset());
 afterAll(() => host.remove());
 
 const SCRIPTS_OF_PASS = 6;
-/** Commands before this one are the same in all scripts, and only set options. */
+/**
+ * The number of the first script-specific command. Earlier commands are the same in all scripts and only set options.
+ */
 const FIRST_OWN = 5;
 
 async function pass(isLast: boolean, step = run): Promise<void> {
@@ -37,14 +39,14 @@ async function pass(isLast: boolean, step = run): Promise<void> {
   else await step(arrivedArgv(one.work));
 }
 
-test("passes copy what is new, changed, renamed, of another type, linked or gone, whatever its name", async () => {
+test("copy passes transfer new, changed, renamed, retyped, linked and deleted files, whatever their names", async () => {
   sh(`mkdir -p volumes/data/_data/{a,b}/c; cd volumes/data/_data; echo 1 > a/one; echo 2 > 'b/ two
 lines'; ln a/one a/hard; ln -s nowhere b/link; mkfifo b/pipe; truncate -s 1M sparse; echo x > turns; mkdir becomes; echo y > becomes/file; chmod 700 .`);
   await pass(false);
   sh(`cd volumes/data/_data; echo 3 > a/three; mv 'b/ two
 lines' "b/it's"; rm -r turns becomes; mkdir turns; echo x > turns/file; echo y > becomes; ln a/one b/hard2; chmod 600 a/one; rmdir b/c`);
   await pass(false);
-  // the same size and time as before: only the kernel's own time of the change tells
+  // Size and mtime stay the same, so only the ctime reveals the change.
   sh("cd volumes/data/_data; touch -r a/three mark; echo 4 > a/three; touch -r mark a/three; rm mark");
   await pass(true);
   const listed = sh(`cd volumes/data/_data; ${LIST}`);
@@ -54,7 +56,7 @@ lines' "b/it's"; rm -r turns becomes; mkdir turns; echo x > turns/file; echo y >
   expect(readFileSync(join(root, "volumes/incoming/_data/a/three"), "utf8")).toBe("4\n");
 });
 
-test("a pass that is killed before any command of any of its scripts changes no data, and the next one is complete", async () => {
+test("a copy pass that is killed before any command of its scripts leaves the source unchanged, and the next pass completes", async () => {
   sh("mkdir -p volumes/data/_data");
   let kills = 0;
   for (let script = 1, at = FIRST_OWN; script <= SCRIPTS_OF_PASS; at++) {
@@ -73,7 +75,7 @@ test("a pass that is killed before any command of any of its scripts changes no 
   expect(kills).toBeGreaterThan(20);
 }, 120_000);
 
-test("a copy that differs from its volume is found", async () => {
+test("verification detects copied data that differs from its volume", async () => {
   sh("mkdir -p volumes/data/_data; cd volumes/data/_data; echo 1 > one; echo 2 > two");
   await pass(true);
   sh("echo more >> volumes/incoming/_data/two");
@@ -83,10 +85,10 @@ test("a copy that differs from its volume is found", async () => {
   );
 });
 
-/** Commands before this one change nothing. */
+/** The number of the first command that changes anything. */
 const FIRST_CHANGE = 16;
 
-test("new data is put in place, killed before any of its commands and run again; nothing else is ever lost", async () => {
+test("putting new volume data in place can be killed before any command and run again without losing data", async () => {
   const placing = { incoming: "incoming", volume: "data", transferId: "t1", replaces: true, labels: {} };
   const found: string[] = [];
   for (let at = FIRST_CHANGE; ; at++) {
@@ -105,7 +107,7 @@ test("new data is put in place, killed before any of its commands and run again;
       "new\nvolumes:\ndata\n\nvolumes/data:\n_data\ndavit-transfer",
     ]);
   }
-  // as after an answer that was lost
+  // Runs it again, as after a lost response.
   await run(placeArgv(placing));
   expect(sh("cat volumes/data/_data/file")).toBe("new");
   expect(found[0]).toBe("old\nvolumes/incoming/_data/file");
@@ -113,7 +115,7 @@ test("new data is put in place, killed before any of its commands and run again;
   expect(found.some((text) => text.startsWith("none"))).toBe(true);
 });
 
-test("data that is not from here is not replaced, and data that vanished is missed", async () => {
+test("putting new volume data in place fails if the volume has foreign data or the staged data is missing", async () => {
   sh(
     "mkdir -p volumes/{data,incoming}/_data; echo theirs > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
   );
@@ -124,7 +126,7 @@ test("data that is not from here is not replaced, and data that vanished is miss
   expect(sh("cat volumes/data/_data/file")).toBe("theirs");
 });
 
-test("an archive is unpacked over nothing of an earlier try", async () => {
+test("an imported archive is unpacked without the leftovers of an earlier attempt", async () => {
   sh("mkdir -p volumes/incoming/_data in; echo left > volumes/incoming/_data/left; echo 1 > in/one");
   const archive = spawnSync("tar", ["-c", "-C", join(root, "in"), "."]).stdout;
   await run(receiveArgv("incoming", "c", "data"), archive);
@@ -132,7 +134,7 @@ test("an archive is unpacked over nothing of an earlier try", async () => {
   expect(existsSync(join(root, "volumes/data"))).toBe(false);
 });
 
-test("a second try of a move replaces the data that its first try put in place, and another move does not", async () => {
+test("a second attempt of a move replaces the data that its first attempt put in place, but a different move does not", async () => {
   const place = (transferId: string, content: string): Promise<Buffer> => {
     sh(`mkdir -p volumes/incoming/_data; echo ${content} > volumes/incoming/_data/file`);
     return run(placeArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));

@@ -1,4 +1,4 @@
-// The one suite, on the database and on the simulator's store.
+// Runs the shared store test suite against the SQLite store and the simulator's store.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

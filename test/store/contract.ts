@@ -1,10 +1,12 @@
-// What every Store promises, whatever is below it: the SQLite one and the simulator's both pass this.
+// Defines the test suite that every Store implementation must pass: the SQLite store and the simulator's store.
 
 import { describe, expect, test } from "vitest";
 import type { Change, EventDraft } from "../../src/core/model/records.ts";
 import type { Commit, Store } from "../../src/ports/store.ts";
 
-/** A place where a store's data are, and ways to open it: again after an orderly close, and once more beside one that was not closed. */
+/**
+ * The location of a store's data. It can be opened again after a clean close, or while an earlier store is still open.
+ */
 export type StorePlace = { readonly open: () => Promise<Store> };
 
 export function put(id: string, index = 1): Change {
@@ -17,7 +19,10 @@ export function commitOf(epoch: number, changes: readonly Change[], more: Partia
 
 const event: EventDraft = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: "m" };
 
-/** The suite. `settle`: what the world below does when it is waited for. */
+/**
+ * Registers the suite. `settle` drives the environment (such as the simulator's scheduler) until a store call
+ * completes.
+ */
 export function describeStore(
   name: string,
   newPlace: () => StorePlace,
@@ -29,15 +34,15 @@ export function describeStore(
     return store;
   };
 
-  describe(`a store: ${name}`, () => {
-    test("is empty at first, at revision 0 and without an epoch", async () => {
+  describe(`the ${name} store`, () => {
+    test("a new store is empty, at revision 0 and without an epoch", async () => {
       const loaded = await settle((await settle(newPlace().open())).load());
       expect(loaded.revision).toBe(0);
       expect(loaded.chain).toEqual([]);
       expect(loaded.state.registryLogin.size).toBe(0);
     });
 
-    test("has what was committed after it is closed and opened again, in order, each commit a revision", async () => {
+    test("a reopened store has all commits applied in order, with one revision per commit", async () => {
       const place = newPlace();
       const first = await begun(place);
       expect((await settle(first.commit(commitOf(1, [put("a"), put("b")])))).revision).toBe(1);
@@ -54,7 +59,7 @@ export function describeStore(
       expect(loaded.settings.get("hold")).toBe("1");
     });
 
-    test("takes epochs one after the other, and refuses one that is not the next", async () => {
+    test("a store accepts only the next epoch number", async () => {
       const store = await begun(newPlace());
       for (const epoch of [1, 3])
         await expect(settle(store.beginEpoch({ epoch, nonce: "x" }))).rejects.toMatchObject({ code: "forked_history" });
@@ -62,7 +67,7 @@ export function describeStore(
       expect((await settle(store.load())).chain.map(({ nonce }) => nonce)).toEqual(["n1", "n2"]);
     });
 
-    test("refuses commits and settings of an epoch that is not the newest, and stays as it was", async () => {
+    test("a store rejects commits and settings from an old epoch and stays unchanged", async () => {
       const store = await begun(newPlace());
       await settle(store.beginEpoch({ epoch: 2, nonce: "n2" }));
       await expect(settle(store.commit(commitOf(1, [put("a")])))).rejects.toMatchObject({ code: "forked_history" });
@@ -73,7 +78,7 @@ export function describeStore(
       expect(loaded.settings.size).toBe(0);
     });
 
-    test("refuses the whole commit if one guard does not hold: absent means index 0", async () => {
+    test("a store rejects the whole commit if one precondition fails, where index 0 means that the record must not exist", async () => {
       const store = await begun(newPlace());
       const guard = (id: string, index: number) => ({ kind: "registryLogin", id, index }) as const;
       await settle(store.commit(commitOf(1, [put("a")], { guards: [guard("a", 0)] })));
@@ -89,13 +94,13 @@ export function describeStore(
       expect((await settle(store.load())).revision).toBe(2);
     });
 
-    test("refuses the whole commit if a number that is to be whole has a fraction", async () => {
+    test("a store rejects the whole commit if an integer field has a fraction", async () => {
       const store = await begun(newPlace());
       await expect(settle(store.commit(commitOf(1, [put("a"), put("b", 1.5)])))).rejects.toThrow(/1\.5|whole|INTEGER/);
       expect((await settle(store.load())).state.registryLogin.size).toBe(0);
     });
 
-    test("adds refused requests to those of their kind, with a new number, and keeps entries from before they were combined", async () => {
+    test("a store merges repeated refused requests into one audit entry with a new sequence number, and keeps older unmerged entries", async () => {
       const store = await begun(newPlace());
       const entry = { actor: "ann", action: "scale", subject: "web", message: "" } as const;
       const change = { ...entry, outcome: "ok" } as const;
@@ -115,7 +120,7 @@ export function describeStore(
       await expect(settle(store.refused(2, []))).rejects.toMatchObject({ code: "forked_history" });
     });
 
-    test("numbers events and audit in the order of their commits, with the commit's revision and time", async () => {
+    test("a store numbers events and audit entries in commit order and records the commit's revision and time", async () => {
       const store = await begun(newPlace());
       const entry = { actor: "socket", action: "a", subject: "s", outcome: "ok", message: "" } as const;
       const told = await settle(store.commit(commitOf(1, [put("a")], { events: [event, event], atMs: 7 })));

@@ -1,11 +1,11 @@
-// A process of its own that commits to a store and says so, each acknowledgement a line on standard output. Not a test: durability.test.ts
-// starts it and kills it. Usage: bun durability-writer.ts DIR [COUNT]
+// A separate process that commits to a store and prints one line on stdout for each acknowledged commit. It is not a
+// test: durability.test.ts starts and kills it. Usage: bun durability-writer.ts DIR [COUNT]
 
 import { writeSync } from "node:fs";
 import type { Change } from "../../src/core/model/records.ts";
 import { openStore } from "../../src/store/open.ts";
 
-/** The two records that every commit writes together: they must never differ. */
+/** The two records that every commit writes together. Their indexes must never differ. */
 export const PAIR = ["left", "right"] as const;
 
 const [dataDir = "", count = "1000000"] = process.argv.slice(2);

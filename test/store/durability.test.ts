@@ -1,4 +1,5 @@
-// What was acknowledged is on the disk: after kills at any moment, by the system calls themselves, from a log cut anywhere, on a full disk.
+// Tests that acknowledged commits are durable. It kills the writer at varying times, traces its system calls, truncates
+// the write-ahead log and fills the disk.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync } from "node:fs";
@@ -25,7 +26,7 @@ function newDir(): string {
 
 type Life = { readonly loaded: readonly number[]; readonly acknowledged: number };
 
-/** One life of a writer: from its start to a kill some milliseconds after its first acknowledgement. */
+/** Starts a writer process and kills it `killAfterMs` after its first acknowledgement. */
 function live(dataDir: string, killAfterMs: number): Promise<Life> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, [WRITER, dataDir], { stdio: ["ignore", "pipe", "pipe"] });
@@ -49,7 +50,7 @@ function live(dataDir: string, killAfterMs: number): Promise<Life> {
   });
 }
 
-/** The pair's index in a store's file, after checking that both are the same. */
+/** Returns the index of the two paired records in the database, after checking that they are equal. */
 function indexIn(dataDir: string): number {
   const database = new StoreDatabase(dataDir);
   const rows = new Map(database.load().records.map(([kind, records]) => [kind, records]));
@@ -60,7 +61,7 @@ function indexIn(dataDir: string): number {
   return left ?? 0;
 }
 
-/** Commits until the disk is full; gives how many records it took. */
+/** Commits until the disk is full. Returns the number of records stored. */
 async function fill(store: Store): Promise<number> {
   let stored = 0;
   const fillUp = async (): Promise<void> => {
@@ -78,8 +79,8 @@ async function fill(store: Store): Promise<number> {
   return stored;
 }
 
-describe("what was acknowledged", () => {
-  test(`is there after each of ${KILLS} kills in mid-write, whole, and nothing that was never asked for is`, async () => {
+describe("durability of acknowledged commits", () => {
+  test(`acknowledged commits survive ${KILLS} kills during writes intact, and no unrequested commit appears`, async () => {
     const lanes = [newDir(), newDir()];
     const runLane = async (dataDir: string, kills: number): Promise<void> => {
       let acknowledged = 0;
@@ -88,7 +89,7 @@ describe("what was acknowledged", () => {
         const [left = -1, right = -2] = life.loaded;
         expect(left).toBe(right);
         expect(left).toBeGreaterThanOrEqual(acknowledged);
-        // one commit at most was on its way when the process was killed, and one more line may have been cut with the pipe
+        // At most one commit was in flight at the kill, and one more acknowledgement may have been cut off in the pipe.
         expect(left).toBeLessThanOrEqual(acknowledged + 2);
         acknowledged = life.acknowledged;
       }
@@ -97,7 +98,7 @@ describe("what was acknowledged", () => {
     await Promise.all(lanes.map((dataDir) => runLane(dataDir, Math.ceil(KILLS / lanes.length))));
   }, 240_000);
 
-  test("follows an fdatasync of the write-ahead log, as the system calls show", () => {
+  test("a commit is acknowledged only after the write-ahead log is synced, as strace shows", () => {
     const dir = newDir();
     const log = join(dir, "calls");
     const traced = ["-f", "-e", "trace=openat,pwrite64,fdatasync,fsync,write", "-o", log];
@@ -125,7 +126,7 @@ describe("what was acknowledged", () => {
     expect(acknowledgements).toBe(25);
   }, 60_000);
 
-  test("is a prefix of it in a write-ahead log that is cut at any frame, or in the middle of one", async () => {
+  test("a write-ahead log that is truncated at or within any frame recovers to a prefix of the commits", async () => {
     const dir = newDir();
     const source = join(dir, "source");
     const commits = 12;
@@ -160,7 +161,7 @@ describe("what was acknowledged", () => {
     await store.close();
   }, 120_000);
 
-  test("survives a full disk: the commit that does not fit is refused in words, those before it stay", async () => {
+  test("on a full disk a commit is rejected with a clear message, earlier commits stay, and commits resume once there is space", async () => {
     if (process.getuid?.() !== 0) throw new Error("this test mounts a small file system: run it as root");
     const dir = newDir();
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=3m", "davit-full", dir]);
@@ -170,7 +171,7 @@ describe("what was acknowledged", () => {
       const stored = await fill(store);
       expect(stored).toBeGreaterThan(0);
       expect((await store.load()).state.registryLogin.size).toBe(stored);
-      // the same store takes changes again as soon as they find room
+      // The same store accepts commits again as soon as there is space.
       const smaller = {
         op: "put",
         kind: "registryLogin",
@@ -185,7 +186,7 @@ describe("what was acknowledged", () => {
     }
   });
 
-  test("is there after an orderly end on a full disk", async () => {
+  test("acknowledged commits survive closing the store on a full disk", async () => {
     if (process.getuid?.() !== 0) throw new Error("this test mounts a small file system: run it as root");
     const dir = newDir();
     execFileSync("mount", ["-t", "tmpfs", "-o", "size=3m", "davit-full", dir]);

@@ -1,4 +1,5 @@
-// The SQLite store behind its port, on real files: what is its own beside contract.ts: pragmas, history, faults of the file, migrations.
+// Tests the SQLite store on real files, beyond the shared suite in contract.ts: pragmas, history limits, file errors
+// and migrations.
 
 import { Database } from "bun:sqlite";
 import { chmodSync, copyFileSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -34,14 +35,14 @@ async function open(dataDir: string): Promise<Store> {
 
 const event: EventDraft = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: "m" };
 
-describe("the store on SQLite", () => {
-  test("the live connection says synchronous FULL and a write-ahead log", async () => {
+describe("the SQLite store", () => {
+  test("the SQLite connection uses synchronous FULL and a write-ahead log", async () => {
     const { store, pragmas } = await openStore({ dataDir: newDir(), clock: { nowMs: () => 1 } });
     expect(pragmas).toEqual({ synchronous: 2, journalMode: "wal" });
     await store.close();
   });
 
-  test("events are numbered in order, read from any point, and bounded", async () => {
+  test("stored events are numbered in order, can be read from any position, and are limited in number", async () => {
     const store = await open(newDir());
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     const many = Array.from({ length: 1_000 }, () => event);
@@ -57,12 +58,12 @@ describe("the store on SQLite", () => {
     await store.close();
   });
 
-  test("refused requests push no change out of the audit trail, and are bounded themselves", async () => {
+  test("refused requests have their own limit in the audit trail and never evict entries for changes", async () => {
     const store = await open(newDir());
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     const entry = { actor: "ann", action: "scale", subject: "web", message: "" } as const;
     await store.commit(commitOf(1, [], { audit: [{ ...entry, outcome: "ok" }] }));
-    // as a davit wrote them that did not combine them
+    // Entries as written by an older davit that did not merge refusals.
     const old = Array.from({ length: 12_000 }, () => ({ ...entry, outcome: "refused" }) as const);
     await store.commit(commitOf(1, [], { audit: old }));
     for (let round = 0; round < 30; round++) {
@@ -79,7 +80,7 @@ describe("the store on SQLite", () => {
     await store.close();
   });
 
-  test("the write-ahead log stays small however much is written", async () => {
+  test("the write-ahead log stays small after many commits", async () => {
     const dir = newDir();
     const store = await open(dir);
     await store.beginEpoch({ epoch: 1, nonce: "a" });
@@ -89,7 +90,7 @@ describe("the store on SQLite", () => {
     await store.close();
   });
 
-  test("a second coordinator on one data directory is refused with the first one's pid", async () => {
+  test("a second coordinator on the same data directory is rejected with the first one's PID", async () => {
     const dir = newDir();
     const store = await open(dir);
     await expect(open(dir)).rejects.toMatchObject({
@@ -100,7 +101,7 @@ describe("the store on SQLite", () => {
     await (await open(dir)).close();
   });
 
-  test("a database file that is no database is refused in words", async () => {
+  test("a davit.db file that is not a database is rejected with a clear message", async () => {
     const dir = newDir();
     writeFileSync(join(dir, "davit.db"), "this is not a database, it is a text of some length".repeat(100));
     await expect(open(dir)).rejects.toMatchObject({
@@ -109,7 +110,7 @@ describe("the store on SQLite", () => {
     });
   });
 
-  test("a damaged page is found at opening", async () => {
+  test("a corrupted database page is detected when the store opens", async () => {
     const dir = newDir();
     const store = await open(dir);
     await store.beginEpoch({ epoch: 1, nonce: "a" });
@@ -130,7 +131,7 @@ describe("the store on SQLite", () => {
     });
   });
 
-  test("a data directory that cannot be made is refused in words", async () => {
+  test("a data directory that cannot be created is reported with a hint", async () => {
     const dir = newDir();
     writeFileSync(join(dir, "file"), "");
     await expect(open(join(dir, "file", "data"))).rejects.toMatchObject({
@@ -139,7 +140,7 @@ describe("the store on SQLite", () => {
     });
   });
 
-  test("nobody else reads the database, its log or its copies, though everybody may enter the directory", async () => {
+  test("only the owner can read the database, its log and pre-migration databases, even in a world-readable directory", async () => {
     const dir = newDir();
     chmodSync(dir, 0o755);
     const modes = (): string[] =>
@@ -147,19 +148,20 @@ describe("the store on SQLite", () => {
     const store = await open(dir);
     expect(modes().sort()).toEqual(["davit.db 600", "davit.db-wal 600", "lock 600"]);
     await store.close();
-    // as an earlier release left them
+    // File modes as an earlier release left them.
     writeFileSync(join(dir, "davit.db.schema-1"), "");
     for (const name of ["davit.db", "davit.db.schema-1"]) chmodSync(join(dir, name), 0o644);
     await (await open(dir)).close();
     expect(modes().filter((line) => !line.endsWith(" 600"))).toEqual([]);
   });
 
-  test("a database file without write permission is refused in words", async () => {
+  test("a read-only database file is rejected with a clear message", async () => {
     const dir = newDir();
     await (await open(dir)).close();
     const path = join(dir, "davit.db");
     chmodSync(path, 0o444);
-    // root may write anyway: a read-only copy on a read-only mount is what root meets, and the same sentence answers it
+    // Root can write despite the file mode. It gets this error only on a read-only mount, so check the message for that
+    // SQLite error directly.
     if (process.getuid?.() === 0) {
       const { storageError } = await import("../../workers/store/storage-error.ts");
       const error = storageError(
@@ -177,7 +179,7 @@ describe("the store on SQLite", () => {
 });
 
 describe("a database without its write-ahead log", () => {
-  /** What a user copies who takes davit.db alone, while it is in use. */
+  /** Copies only davit.db while the store is open, as a user might. Returns the directory of the copy. */
   async function copiedAlone(): Promise<string> {
     const dir = newDir();
     const store = await open(dir);
@@ -189,7 +191,7 @@ describe("a database without its write-ahead log", () => {
     return copy;
   }
 
-  test("is refused, naming the missing file, also at the second try", async () => {
+  test("a database copied without its write-ahead log is rejected on every attempt, with an error that names the missing file", async () => {
     const copy = await copiedAlone();
     for (const _ of [1, 2])
       await expect(open(copy)).rejects.toMatchObject({
@@ -199,7 +201,7 @@ describe("a database without its write-ahead log", () => {
       });
   });
 
-  test("opens when the loss is accepted, and from then on as usual", async () => {
+  test("a database without its write-ahead log opens when the data loss is accepted, and opens normally afterwards", async () => {
     const dataDir = await copiedAlone();
     const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 }, acceptsLoss: true });
     expect((await store.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
@@ -208,7 +210,7 @@ describe("a database without its write-ahead log", () => {
     await (await open(dataDir)).close();
   });
 
-  test("opens after an orderly end, and after a davit that does not know the mark", async () => {
+  test("a database without its write-ahead log opens if an older davit, which ignores the in-use mark, has started a later epoch in it", async () => {
     const copy = await copiedAlone();
     const other = new Database(join(copy, "davit.db"));
     other.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (2, 'b', 1)");
@@ -218,7 +220,7 @@ describe("a database without its write-ahead log", () => {
     await store.close();
   });
 
-  test("opens as the copy from before a migration, also one that was made after a crash", async () => {
+  test("a pre-migration database opens without a write-ahead log, even if it was saved after a crash", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const old = new Database(path);
@@ -234,7 +236,7 @@ describe("a database without its write-ahead log", () => {
     await reopened.close();
   });
 
-  test("is whole when the store itself copied it, with all that was committed", async () => {
+  test("a database copy made by the store itself opens without a write-ahead log and has all commits up to that point", async () => {
     const { store, copy } = await openStore({ dataDir: newDir(), clock: { nowMs: () => 1 } });
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     await store.commit(commitOf(1, [put("a")]));
@@ -254,7 +256,7 @@ describe("migrations", () => {
     return database.query("SELECT type, name, tbl_name, sql FROM sqlite_master ORDER BY type, name").all();
   }
 
-  test("a schema reached step by step, from every released version, equals a fresh one", () => {
+  test("migrating from any earlier schema version gives the same schema as a fresh database", () => {
     const fresh = new Database(":memory:");
     migrate(fresh, MIGRATIONS, () => undefined);
     for (let from = 1; from < MIGRATIONS.length; from++) {
@@ -265,7 +267,7 @@ describe("migrations", () => {
     }
   });
 
-  test("applying them again changes nothing and makes no copy", () => {
+  test("migrating an up-to-date database changes nothing and saves no pre-migration database", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS, () => undefined);
     let copies = 0;
@@ -273,7 +275,7 @@ describe("migrations", () => {
     expect(copies).toBe(0);
   });
 
-  test("a file is copied before its first change, and one from a newer davit is refused", () => {
+  test("a database is saved before its first migration step, and a database from a newer davit is rejected", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS.slice(0, 1), () => undefined);
     const copies: number[] = [];
@@ -282,7 +284,7 @@ describe("migrations", () => {
     expect(() => migrate(database, MIGRATIONS.slice(0, 2), () => undefined)).toThrow("newer davit");
   });
 
-  test("every schema since version 7, which was released, can be reached again from the newest, with the data that it has a place for", () => {
+  test("the newest schema can be downgraded to every version since the released version 7, keeping the data that the older schema can hold", () => {
     for (const to of VERSIONS.filter((version) => version >= 7)) {
       const earlier = new Database(":memory:");
       const known = MIGRATIONS.filter(({ version }) => version <= to);
@@ -304,7 +306,7 @@ describe("migrations", () => {
     sql: "CREATE TABLE later (id TEXT) STRICT",
   };
 
-  test("an interrupted migration has changed nothing, and the next start does it", () => {
+  test("a failed migration leaves the schema unchanged, and the next start can migrate it", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS, () => undefined);
     const before = schemaOf(database);
@@ -314,7 +316,7 @@ describe("migrations", () => {
     expect(migrate(database, [...MIGRATIONS, LATER], () => undefined)).toEqual([LATER.version]);
   });
 
-  test("a schema that was changed in place does not go back: the copy is named", () => {
+  test("a migration that altered an existing table cannot be downgraded", () => {
     const database = new Database(":memory:");
     const altering = { version: LATER.version, name: "altering", sql: "ALTER TABLE setting ADD COLUMN later TEXT" };
     migrate(database, [...MIGRATIONS, altering], () => undefined);
@@ -322,7 +324,7 @@ describe("migrations", () => {
     expect(undo).toThrow("cannot convert the database to schema");
   });
 
-  test("the copy from before a migration replaces what a killed start left, and has the later starts, so that nodes obey it", async () => {
+  test("the pre-migration database replaces leftovers of a killed start and records later epochs, so nodes accept it after a restore", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const store = await open(dir);
@@ -351,7 +353,7 @@ describe("migrations", () => {
     await restored.close();
   });
 
-  test("a stopped coordinator's data is taken back, and a running one's is not", async () => {
+  test("the database of a stopped coordinator can be downgraded, but that of a running one cannot", async () => {
     const dir = newDir();
     const store = await open(dir);
     await expect(takeStoreBack(dir, 7)).rejects.toMatchObject({ code: "conflict" });
@@ -364,7 +366,7 @@ describe("migrations", () => {
     await expect(takeStoreBack(newDir(), 7)).rejects.toMatchObject({ code: "not_found" });
   });
 
-  test("a step whose text differs from what was applied is refused", () => {
+  test("a migration whose SQL differs from the SQL that was applied is rejected", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS, () => undefined);
     const altered = MIGRATIONS.map((migration) =>
@@ -373,7 +375,7 @@ describe("migrations", () => {
     expect(() => migrate(database, altered, () => undefined)).toThrow("version 2");
   });
 
-  test("each version is greater than the one before it", () => {
+  test("migration versions are strictly increasing", () => {
     expect(VERSIONS).toEqual([...new Set(VERSIONS)].sort((a, b) => a - b));
   });
 });

@@ -1,5 +1,6 @@
-// Import rules: which module may import which. Imports go downwards only; a module may always import itself. The contract is below all: its
-// types are for everybody, its schemas for the API alone, because loading them takes longer than a command.
+// Defines which module may import which. Imports point only to lower layers, and a module may always import itself. The
+// contract is the lowest layer: every module may import its types, but only the API may import its schemas, because
+// loading them takes longer than running a command.
 
 import { dirname, join, normalize } from "node:path";
 import type { Source } from "./sources.ts";
@@ -7,7 +8,10 @@ import type { Source } from "./sources.ts";
 const BELOW_PORTS = ["core", "core/model"];
 const BELOW_ADAPTERS = [...BELOW_PORTS, "ports"];
 
-/** Module → what it may import. Adapters (system, store) are constructed by composition roots only: see ROOTS. */
+/**
+ * Maps each module to the modules that it may import. Only composition roots construct adapters (system, store): see
+ * ROOTS.
+ */
 export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   contract: [],
   "core/model": [],
@@ -31,25 +35,28 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   main: ["coordinator", "cli", "workers/agent"],
 };
 
-/** The only files that construct adapters, and the adapters. */
+/** The only files that may construct adapters. ADAPTERS matches the adapters' paths. */
 const ROOTS = new Set(["src/coordinator/main.ts", "src/cli/main.ts", "workers/agent/main.ts"]);
 const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
-/** What of auth the agent may use: it verifies, and seals its own files, but never signs as the issuer. */
+/**
+ * The parts of auth that the agent may import. It verifies tokens and encrypts its own files, but never signs as the
+ * issuer.
+ */
 const FOR_THE_AGENT = /^src\/auth\/(verifier|claims|seal)\.ts$/;
-/** Values of the contract that everybody may load, because this file loads nothing. */
+/** Constants of the contract. Every module may import this file, because it imports nothing itself. */
 const WORDS = "src/contract/words.ts";
-/** The dashboard writes sizes and times as the command line does. */
+/** The dashboard may import this file to format sizes and times as the CLI does. */
 const UNITS = "src/cli/render/units.ts";
-/** Packages that core may use: none. */
+/** Modules that must not import any package. */
 const PURE_MODULES = new Set(["core", "core/model"]);
-/** Files of the project's top that anyone may read. */
+/** Files in the project root that every module may import. */
 const COMMON = new Set(["package.json"]);
 
-/** Statements that load nothing. */
+/** Matches type-only imports and exports, which load nothing at runtime. */
 const TYPES = /^(?:import|export) type\s[^"';]*\sfrom\s+"[^"]+"/gm;
 const IMPORT = /(?:\bfrom|\bimport)\s*\(?\s*["']([^"']+)["']/g;
 
-/** The module of a path from the project's root; undefined outside of src and workers. */
+/** Returns the module of a path relative to the project root, or undefined if the path is in no module. */
 export function moduleOf(path: string): string | undefined {
   const [top, second = "", third = ""] = path.split("/");
   if (top === "migrations") return "migrations";
@@ -59,7 +66,7 @@ export function moduleOf(path: string): string | undefined {
   return second === "core" && third === "model" ? "core/model" : second;
 }
 
-/** Sentences on each import of a file that goes against a rule. */
+/** Returns a message for each import in a file that breaks a rule. */
 export function violations({ path, text }: Source): readonly string[] {
   const module = moduleOf(path);
   if (module === undefined || module === "migrations") return [];

@@ -1,4 +1,4 @@
-// The files of the project that a person wrote, as paths from its root with their text.
+// Reads the project's handwritten files, each with its path relative to the project root and its text.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
@@ -10,7 +10,7 @@ const TEXT =
 
 export type Source = { readonly path: string; readonly text: string };
 
-/** All text files of the project, or those whose path fits. */
+/** Returns all text files of the project, or those whose path matches the predicate. */
 export function sources(fits: (path: string) => boolean = () => true): readonly Source[] {
   return walk(ROOT)
     .map((path) => relative(ROOT, path))
@@ -25,7 +25,7 @@ function walk(folder: string): readonly string[] {
     .sort();
 }
 
-/** TypeScript that people wrote; declarations of other tools' files apart. */
+/** Whether a path is handwritten TypeScript. Declaration files do not count. */
 export function isCode(path: string): boolean {
   return /^(src|workers|test|scripts|bench)\/.*\.tsx?$/.test(path) && !path.endsWith(".d.ts");
 }

@@ -1,15 +1,15 @@
-// What a text of the house looks like: rules that a regular expression can hold. oxlint holds the others (.oxlintrc.json).
+// Defines the style rules that regular expressions can check. oxlint enforces the others (see .oxlintrc.json).
 
 import type { Source } from "./sources.ts";
 import { isCode } from "./sources.ts";
 
 const MAX_HEADER_LINES = 8;
-/** Time, chance and the machine come into core as values. */
+/** APIs that core must not use. It receives time, randomness and facts about the machine as values. */
 const IMPURE =
   /\b(Date\.now|Math\.random|performance\.now|process\.|Bun\.|setTimeout|setInterval|setImmediate|queueMicrotask|fetch\(|crypto\.|console\.)|new Date\(\)/;
-/** What the simulator will run: it waits for ports only. */
+/** Code that runs in the simulator. It may wait only through ports. */
 const SIMULATED = /^(src\/core\/|src\/coordinator\/|workers\/agent\/(plan|session|tasks)\/)/;
-/** Adapters and composition roots that live among it. */
+/** Adapters and composition roots inside those folders, which are exempt. */
 const NOT_SIMULATED =
   /^(src\/coordinator\/(main|options|agent-client\/client|nodes\/agent-binary|keys\/secret-key)|workers\/agent\/tasks\/probes)\.ts$/;
 const UNSIMULATED =
@@ -18,11 +18,11 @@ const UNSIMULATED =
 type Rule = {
   readonly name: string;
   readonly on: (path: string) => boolean;
-  /** What is wrong with the text; undefined if nothing. */
+  /** Returns the violation in the text, or undefined if there is none. */
   readonly fault: (text: string, path: string) => string | undefined;
 };
 
-/** A rule that a line may not fit. Comments are left out where prose may say the word. */
+/** Creates a rule that no line may match the pattern. Comments are ignored unless `inProse` is set. */
 function never(name: string, pattern: RegExp, on: (path: string) => boolean = isCode, inProse = false): Rule {
   return {
     name,
@@ -41,7 +41,7 @@ function withoutComments(text: string): string {
     .replaceAll(/(^|\s)\/\/.*$/gm, "$1");
 }
 
-/** It holds what the rules forbid, as patterns and as planted violations. */
+/** Whether a file belongs to these checks. They contain the forbidden text as patterns and planted violations. */
 function isTidyItself(path: string): boolean {
   return path === "test/tidy.test.ts" || path.startsWith("test/tidy/");
 }
@@ -93,7 +93,7 @@ export const RULES: readonly Rule[] = [
   ),
 ];
 
-/** "path: rule: what is wrong", for each rule that a file breaks. */
+/** Returns "path: rule: violation" for each rule that a file breaks. */
 export function styleFaults({ path, text }: Source): readonly string[] {
   return RULES.filter((rule) => rule.on(path)).flatMap((rule) => {
     const fault = rule.fault(text, path);

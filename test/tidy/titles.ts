@@ -1,9 +1,10 @@
-// Titles of tests, read from the files: for the table of faults in test/faults.md, and for what a title must be.
+// Extracts test titles from source files, checks their form, and checks that the fault table in test/faults.md refers
+// to existing tests.
 
 import type { Source } from "./sources.ts";
 
 const STRING = /(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|`((?:[^`\\]|\\.)*)`)/.source;
-/** test("…"), test.skip("…"), and the second call of test.each([…] as const)("…"). */
+/** Matches test("…"), test.skip("…"), and the second call of test.each([…] as const)("…"). */
 const TITLE = new RegExp(String.raw`(?:\b(?:test|it)(?:\.(\w+))?\(|\](?:\s*as const)?,?\s*\)\()\s*${STRING}`, "g");
 
 export type Title = { readonly path: string; readonly title: string; readonly skipped: boolean };
@@ -16,7 +17,7 @@ export function titlesIn({ path, text }: Source): readonly Title[] {
   }));
 }
 
-/** What is wrong with a title as a sentence on behaviour; undefined if nothing. */
+/** Returns why a title is not a sentence about behaviour, or undefined if it is one. */
 export function titleFault(title: string): string | undefined {
   if (title.split(/\s+/).length < 3) return "it is no sentence";
   if (/^should\b/i.test(title)) return "it says what should be, not what is";
@@ -26,7 +27,10 @@ export function titleFault(title: string): string | undefined {
 
 export type FaultRow = { readonly fault: string; readonly titles: readonly string[] };
 
-/** The rows "| fault | test title |" under the heading "Faults"; several titles are parted by "<br>". */
+/**
+ * Parses the "| fault | test title |" rows under the heading "Faults". Several titles in one cell are separated by
+ * "<br>".
+ */
 export function faultRows(markdown: string): readonly FaultRow[] {
   const section = markdown.split(/^## /m).find((part) => part.startsWith("Faults")) ?? "";
   return section
@@ -37,7 +41,7 @@ export function faultRows(markdown: string): readonly FaultRow[] {
     .map(([, fault = "", titles = ""]) => ({ fault, titles: titles.split("<br>").map((title) => title.trim()) }));
 }
 
-/** Sentences on rows whose tests are missing or skipped. */
+/** Returns a message for each test in the rows that is missing or skipped. */
 export function faultTableFaults(rows: readonly FaultRow[], titles: readonly Title[]): readonly string[] {
   const known = new Map<string, Title>();
   for (const title of titles) known.set(title.title, title);

@@ -1,5 +1,5 @@
-// The agent without its edges: what it holds, its sessions, its loop. Made of ports only, so that a simulator can run it whole.
-// The edges (sockets, systemd, measuring) are added in main.ts.
+// Implements the core of the agent: its stored state, its sessions with the coordinator, and its reconcile loop. It
+// depends only on ports, so that a simulator can run all of it. main.ts adds sockets, systemd and metrics.
 
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
@@ -33,7 +33,7 @@ import { EngineWatch, type EngineWorker } from "./tasks/engine-watch.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
-/** What the node's disk held at the start. */
+/** The stores that are loaded from the node's disk at startup. */
 type Held = {
   readonly epochs: EpochKeeper;
   readonly lease: LeaseKeeper;
@@ -137,7 +137,7 @@ export class AgentCore implements SessionShared {
       log: log.with({ part: "network" }),
       input: () => this.#networkInput(),
       onChange: () => this.#networkChanged(),
-      // peers need nothing but the mesh: a node whose rules are refused says what it has all the same
+      // Peers depend only on the mesh, so a node still reports task readiness if its firewall rules are rejected.
       onPart: ({ name }, { mesh }) => (name === "mesh" ? this.#peers?.follow(mesh) : undefined),
     });
   }
@@ -163,7 +163,7 @@ export class AgentCore implements SessionShared {
       clock,
       checkTasks: () => {
         this.#reconciler.checkWithoutEngine(liveContainers());
-        // an agent that lost its files must not tell its peers that none of its tasks is ready
+        // An agent that has lost its state files must not report to its peers that none of its tasks is ready.
         if (this.runs.all.size > 0) this.#tellPeers();
       },
       onChange: () => this.#tellFacts(),
@@ -173,7 +173,7 @@ export class AgentCore implements SessionShared {
   #engineWorker(): EngineWorker {
     return {
       resume: () => {
-        // an engine that came back may have made its own rules anew, in front of ours
+        // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         this.#network.wake();
         this.#reconciler.resume();
         this.#outage.end();
@@ -184,7 +184,7 @@ export class AgentCore implements SessionShared {
     };
   }
 
-  /** Reads what the last agent left. Rejects when a file of ours cannot be read. */
+  /** Loads the state that the previous agent process stored. Rejects if a state file cannot be read. */
   static async load(ports: AgentPorts, identity: AgentIdentity): Promise<AgentCore> {
     const { disk, clock, log, hasher, sealer } = ports;
     const [epochs, lease, held, routes, runs, configs, secrets] = [
@@ -199,13 +199,16 @@ export class AgentCore implements SessionShared {
     return new AgentCore(ports, identity, { epochs, lease, held, routes, runs, configs, secrets });
   }
 
-  /** Runs until `signal` aborts: waits for the engine, looks, works, follows events; over and over. */
+  /**
+   * Runs until `signal` aborts: connects to Docker, reconciles tasks, follows Docker's events, and reconnects when
+   * needed.
+   */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.calls?.begin(
       (waiting, active) => this.tell({ type: "called", waiting, active }),
       () => this.#network.wake(),
     );
-    // what is held is in force before the engine is asked for anything
+    // Apply the stored network configuration before the first request to Docker.
     this.#network.wake();
     await this.#watch.run(signal);
     this.#outage.stop();
@@ -214,7 +217,7 @@ export class AgentCore implements SessionShared {
     this.#ports.calls?.stop();
   }
 
-  /** Own tasks that are ready; undefined before this process has looked. */
+  /** The IDs of this node's ready tasks. Undefined until this process has checked them once. */
   get ready(): ReadonlySet<string> | undefined {
     return this.#ready.ids;
   }
@@ -223,7 +226,10 @@ export class AgentCore implements SessionShared {
     return this.#departure !== undefined;
   }
 
-  /** The host shuts down. Resolves when it may: what can run elsewhere does, or had its time, and requests for the rest go to other nodes. */
+  /**
+   * Prepares for a host shutdown. Resolves when the movable tasks have moved or timed out, and peers have stopped
+   * routing requests to the remaining ones.
+   */
   async leave(): Promise<void> {
     this.#departure ??= new Departure({
       clock: this.clock,
@@ -246,7 +252,7 @@ export class AgentCore implements SessionShared {
     this.#departure?.hear(tasks);
   }
 
-  /** What the agent waits for or does, in a few words. */
+  /** A short status text for the agent. */
   get state(): string {
     if (this.#departure !== undefined) return this.#departure.state;
     const tasks = `${this.held.tasks.size} tasks`;
@@ -268,7 +274,7 @@ export class AgentCore implements SessionShared {
     return this.#session !== undefined;
   }
 
-  /** A coordinator connected: it must prove what it is before anything else. */
+  /** Starts a session for a new connection. The coordinator must authenticate first. */
   accept(stream: AgentStream): void {
     // oxlint-disable-next-line no-new -- the session lives by its stream and reports itself when open
     new AgentSession(stream, this);
@@ -309,7 +315,7 @@ export class AgentCore implements SessionShared {
     this.lease.beginSession();
     older?.refuse("superseded", "a newer session of the coordinator took its place");
     this.log.info("session opened", { epoch: this.epochs.newest?.epoch });
-    // what waits for a coordinator can go on
+    // Tasks that were waiting for a coordinator can continue.
     this.#reconciler.wake();
   }
 
@@ -325,7 +331,7 @@ export class AgentCore implements SessionShared {
     this.#network.wake();
     this.sendProgress();
     this.#reconciler.wake();
-    // the node's section comes last: until then, tasks that use these files may be missing
+    // The node's section arrives last. Until then, tasks that use these files may still be missing.
     if (this.held.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store
@@ -373,7 +379,7 @@ export class AgentCore implements SessionShared {
     this.#applied.tell();
   }
 
-  /** The agent has looked at all tasks. */
+  /** Called after each planning pass over all tasks. */
   #planned({ unsettled }: AgentPlan): void {
     this.#tellPeers();
     this.#applied.planned(unsettled);
@@ -383,7 +389,7 @@ export class AgentCore implements SessionShared {
     if (this.#peers !== undefined && this.#ready.look()) this.#peers.changed();
   }
 
-  /** Writes down what is remembered, before the process ends. */
+  /** Closes the session and flushes the run records to disk before the process exits. */
   async close(): Promise<void> {
     this.#session?.close("the agent stops");
     await this.runs

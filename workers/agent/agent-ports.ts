@@ -1,4 +1,4 @@
-// What an agent is made of: the ports that it works through, and who it is. Types only.
+// Defines the agent's dependencies (ports) and its identity.
 
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -23,26 +23,26 @@ export type AgentPorts = {
   readonly log: Log;
   readonly disk: AgentDisk;
   readonly hasher: Hasher;
-  /** With a key that stays on this node. */
+  /** Encrypts secrets with a key that never leaves this node. */
   readonly sealer: Sealer;
   readonly verifier: Verifier;
   readonly signer: Signer;
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
-  /** Ids of the containers that have a process. It works without the engine. */
+  /** Returns the IDs of the containers that have a process. Works while Docker is down. */
   readonly liveContainers: () => ReadonlySet<string>;
   readonly portOwners: PortOwners;
   readonly wiring: Wiring;
-  /** Resolves when the engine has an image that the cluster stores. Absent: the engine pulls it like any other. */
+  /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
-  /** What makes the routes true on this node: the mesh first, the others after it. */
+  /** The components that apply the routes on this node. The mesh comes first. */
   readonly parts: readonly NetworkPart[];
-  /** Absent where the kernel is not asked about connections. */
+  /** Counts open connections in the kernel. If absent, connections are not drained. */
   readonly connections?: ConnectionCounter;
-  /** Absent where agents do not speak to each other. */
+  /** If absent, agents do not communicate with each other. */
   readonly peers?: PeerPorts;
-  /** Absent where no service falls asleep. */
+  /** Tracks requests to services that scale to zero. If absent, scale to zero is not supported. */
   readonly calls?: Calls;
 };
 

@@ -1,5 +1,5 @@
-// How far this node is with what the coordinator sent: which work and routes it holds, and which of them are in force. The coordinator
-// goes by it, for example when it stops a task only after all nodes have removed it from their routes.
+// Tracks which versions of the assignments and routes this node has received and applied, and reports them. The
+// coordinator relies on this, for example to stop a task only after all nodes have removed it from their routes.
 
 import type { TaskId } from "../../src/core/model/ids.ts";
 import { comparePositions, type WorkPosition } from "../../src/core/model/work.ts";
@@ -12,16 +12,16 @@ type AppliedWorkInput = {
   readonly held: HeldWork;
   readonly routes: HeldRoutes;
   readonly runs: RunStore;
-  /** Routes up to here are in force. */
+  /** Returns the newest routes version that has been applied. */
   readonly appliedRoutes: () => WorkPosition | undefined;
   readonly tell: (frame: Applied) => void;
-  /** A task that was to be removed is gone, and left nothing to report. */
+  /** Called when a task that had to be removed is gone and has no status left to report. */
   readonly onGone: (taskId: TaskId) => void;
 };
 
 export class AppliedWork {
   readonly #input: AppliedWorkInput;
-  /** Sections that changed and whose tasks have not settled since. */
+  /** The keys of changed sections whose tasks have not settled since the change. */
   readonly #pending: Set<string>;
   #applied: WorkPosition | undefined;
 
@@ -30,12 +30,12 @@ export class AppliedWork {
     this.#pending = new Set(Object.keys(input.held.hashes));
   }
 
-  /** These sections of the work changed. */
+  /** Marks these sections of the assignments as changed. */
   changed(sections: readonly string[]): void {
     for (const key of sections) this.#pending.add(key);
   }
 
-  /** The agent has looked at all tasks. What settled once since its work changed is applied. */
+  /** Call this after each planning pass. A section counts as applied once its task has settled after the change. */
   planned(unsettled: ReadonlySet<TaskId>): void {
     const { held, runs, onGone } = this.#input;
     for (const key of this.#pending) {
@@ -51,7 +51,7 @@ export class AppliedWork {
     this.tell();
   }
 
-  /** Tells the coordinator; nothing before there is any work. */
+  /** Reports the versions to the coordinator. Does nothing until the first assignments have arrived. */
   tell(): void {
     const { held, routes, appliedRoutes, tell } = this.#input;
     if (held.position === undefined) return;

@@ -1,4 +1,5 @@
-// Where the agent's files are and what the join wrote down: node.json and issuers.json. The paths can be set by environment, for tests.
+// Defines the agent's paths and reads the files that the join wrote: node.json and issuers.json. Tests can override the
+// paths with environment variables.
 
 import { readFileSync } from "node:fs";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -27,7 +28,7 @@ export function agentPaths(environment: Readonly<Record<string, string | undefin
   };
 }
 
-/** Throws `invalid_input` when the join's files are missing or not as the join writes them. */
+/** Throws `invalid_input` if the files are missing or invalid. */
 export function readNodeConfig(configDir: string): NodeConfig {
   const node = readJson(`${configDir}/node.json`);
   const issuers = readJson(`${configDir}/issuers.json`);

@@ -1,9 +1,9 @@
-// `davit agent dial control|http`: joins standard input and output to one of the agent's sockets. For hosts whose sshd forbids
-// forwarding: it runs as the user davit at the other end of an SSH channel.
+// Implements `davit agent dial control|http`, which connects standard input and output to one of the agent's sockets.
+// It is the fallback for hosts whose sshd forbids forwarding, and runs as the user `davit` in an SSH session.
 
 import { createConnection } from "node:net";
 
-/** Resolves with the exit code once either side has ended. */
+/** Resolves with the exit code when either side closes. */
 export function dial(socketPath: string): Promise<number> {
   return new Promise((resolve) => {
     const socket = createConnection(socketPath);

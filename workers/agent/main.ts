@@ -1,5 +1,6 @@
-// The agent's composition root: `davit agent` runs it, `davit agent keygen` makes the node's key, `davit agent dial control|http`
-// joins standard input and output to one of its sockets, `davit agent network-remove` takes its network away from the host. Here adapters are made and timers of the edges are set; nothing decides.
+// The agent's entry point: creates the adapters and timers and connects them to AgentCore. `davit agent` runs the
+// agent. `davit agent keygen` generates the node's key, `davit agent dial control|http` connects standard input and
+// output to one of its sockets, and `davit agent network-remove` removes davit's network from the host.
 
 import { chmodSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -59,9 +60,12 @@ import { IssuerKeys } from "./session/issuer.ts";
 
 /** A third of the unit's WatchdogSec=30. */
 const ALIVE_EVERY_MS = 10_000;
-/** Somebody else may have changed it; a little less than the time after which all parts look again. */
+/**
+ * How often the mesh is checked for outside changes. It is slightly shorter than the interval at which all network
+ * controllers run again.
+ */
 const LOOK_AT_MESH_MS = 25_000;
-/** While tasks move away, the end may take so long after each word to systemd. */
+/** While tasks move away during a host shutdown, each notification extends systemd's stop timeout by this much. */
 const LEAVE_ON_MS = 3 * ALIVE_EVERY_MS;
 
 /** Runs `davit agent …`; resolves with the exit code. */
@@ -95,7 +99,8 @@ async function serve(paths: AgentPaths): Promise<number> {
   configureLog((process.env["DAVIT_LOG"] ?? "info") as LogLevel);
   const config = readNodeConfig(paths.configDir);
   mkdirSync(paths.runtimeDir, { recursive: true, mode: 0o750 });
-  // systemd leaves a directory that was there before as it was, and configs in it are readable by whom their containers' users are
+  // systemd does not change the mode of an existing directory. It must be private, because the configs in it are
+  // readable by the containers' user IDs.
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
@@ -192,7 +197,7 @@ function verifierOf(publicJwk: string): Verifier {
   return createVerifier(() => [publicJwk]);
 }
 
-/** Who sees which services are called here: the kernel's doors, and the ingress. */
+/** Creates the tracker of requests to services on this node. It reads them from conntrack and from the ingress. */
 function createCalls(conntrack: Conntrack, ingress: IngressPart, clock: Clock): Calls {
   const log = createLog("activator");
   return new Calls({
@@ -203,7 +208,10 @@ function createCalls(conntrack: Conntrack, ingress: IngressPart, clock: Clock): 
   });
 }
 
-/** What makes the routes true on the host, in the order in which it is put in force: the mesh before all that runs over it. */
+/**
+ * Creates the controllers that apply the routes on the host, in order. The mesh comes first, because the others depend
+ * on it.
+ */
 function createParts(
   paths: AgentPaths,
   engine: DockerEngine,
@@ -253,12 +261,15 @@ function meshKeyPath(paths: AgentPaths): string {
   return `${paths.configDir}/mesh.key`;
 }
 
-/** On the disk: containers that start at boot are shown the files in it. */
+/** This directory is on disk, because containers that start at boot mount its files. */
 function resolvConfDirectory(paths: AgentPaths): string {
   return `${paths.stateDir}/names`;
 }
 
-/** Starts are what a machine bears least: two a core. Stops mostly wait, so they may be many, and never hold up starts. */
+/**
+ * Starts put the most load on a host, so they are limited to two per core. Stops mostly wait, so their own pool is
+ * large and never delays starts.
+ */
 function poolLimits(cores: number): PoolLimits {
   return { look: 8, make: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
 }
@@ -268,7 +279,7 @@ function ownPorts(core: AgentCore): ReadonlySet<string> {
   return new Set(running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(",")));
 }
 
-/** The watchdog hears from a timer of the main loop: a loop that hangs falls silent. */
+/** Notifies systemd's watchdog from a timer on the event loop, so that the notifications stop if the loop hangs. */
 function keepAlive(systemd: SdNotify, core: AgentCore): ReturnType<typeof setInterval> {
   tellSystemd(systemd, core);
   return setInterval(() => tellSystemd(systemd, core), ALIVE_EVERY_MS);
@@ -280,7 +291,10 @@ function tellSystemd(systemd: SdNotify, core: AgentCore): void {
   if (core.isLeaving) systemd.extend(LEAVE_ON_MS);
 }
 
-/** Aborts when the agent is to end. Where the whole host shuts down, tasks move away first: engine and network stop after the agent. */
+/**
+ * Returns a signal that aborts when the agent must exit. During a host shutdown, tasks are moved away first. That works
+ * because Docker and the network stop after the agent.
+ */
 function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
   const stopping = new AbortController();
   const stop = async (): Promise<void> => {
@@ -296,7 +310,7 @@ function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
   return stopping.signal;
 }
 
-/** Undefined where the group does not exist: sockets then are root's alone. */
+/** Returns undefined if the group does not exist. Only root can use the sockets then. */
 function groupIdOf(name: string): number | undefined {
   const line = readFileSync("/etc/group", "utf8")
     .split("\n")

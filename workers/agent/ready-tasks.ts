@@ -1,4 +1,5 @@
-// Which tasks of this node are ready. Peers are told, so that they stop leading connections here before the coordinator says so.
+// Tracks which tasks on this node are ready. The set is sent to peers, so that they stop routing to a task without
+// waiting for the coordinator.
 
 import type { HeldWork } from "./held/held-work.ts";
 import type { RunStore } from "./held/run-store.ts";
@@ -17,12 +18,15 @@ export class ReadyTasks {
     this.#runs = runs;
   }
 
-  /** Undefined before this process has looked. */
+  /** Undefined until the first `refresh` with assignments. */
   get ids(): ReadonlySet<string> | undefined {
     return this.#isEnding ? NONE : this.#ids;
   }
 
-  /** True when other tasks are ready than at the last look. Without work nothing is known: the agent may have lost its files. */
+  /**
+   * Recomputes the set and returns whether it changed. Does nothing without assignments, because the agent may have
+   * lost its state files.
+   */
   look(): boolean {
     if (this.#held.node === undefined) return false;
     const isReady = ({ status }: TaskRun): boolean => status.state === "running" && status.healthy === true;
@@ -32,7 +36,7 @@ export class ReadyTasks {
     return true;
   }
 
-  /** The host goes down: from now on none counts as ready. True when some did. */
+  /** Marks all tasks as not ready, for a host shutdown. Returns whether any task was ready. */
   end(): boolean {
     this.#isEnding = true;
     return (this.#ids?.size ?? 0) > 0;

@@ -1,4 +1,5 @@
-// Copies of the database from before its schema changed: davit.db.schema-N beside it. An older davit can be started on one of them.
+// Saves the pre-migration database as davit.db.schema-N next to the database, before its schema changes. An older davit
+// can be started on such a file.
 
 import { Database } from "bun:sqlite";
 import { readdirSync, renameSync, rmSync } from "node:fs";
@@ -6,7 +7,10 @@ import { basename, dirname, join } from "node:path";
 import type { Epoch } from "../../src/core/model/lease.ts";
 import { makePrivate, syncPath } from "./private-files.ts";
 
-/** Makes the copy, whole and on the disk when it returns. One of the same schema from before is replaced, and what a killed process left too. */
+/**
+ * Writes the pre-migration database atomically and syncs it to disk. Replaces an earlier file of the same schema
+ * version, and any partial file left by a killed process.
+ */
 export function copyDatabase(database: Database, path: string, version: number): void {
   const copy = `${path}.schema-${version}`;
   const unfinished = `${copy}.part`;
@@ -22,7 +26,10 @@ export function copyDatabase(database: Database, path: string, version: number):
   }
 }
 
-/** Adds a start of the coordinator to each copy: nodes refuse a history that lacks a start that they obeyed. */
+/**
+ * Adds a new epoch to every pre-migration database. Nodes reject a coordinator whose history lacks an epoch that they
+ * have accepted.
+ */
 export function tellCopies(path: string, { epoch, nonce }: Epoch, atMs: number): void {
   const ofDatabase = `${basename(path)}.schema-`;
   for (const name of readdirSync(dirname(path))) {
@@ -32,7 +39,7 @@ export function tellCopies(path: string, { epoch, nonce }: Epoch, atMs: number):
       copy.query("INSERT OR IGNORE INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(epoch, nonce, atMs);
       copy.close();
     } catch {
-      // a copy that is damaged or cannot be written must not keep the coordinator from starting
+      // A damaged or read-only pre-migration database must not stop the coordinator from starting.
     }
   }
 }

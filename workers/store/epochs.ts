@@ -1,18 +1,19 @@
-// The starts of coordinators that a database knows. Nodes obey only a coordinator that knows the newest start that they have obeyed. After a
-// backup was restored there may be starts that its database never saw: the nodes tell them. Two may have one number, if two coordinators ran.
+// Stores the epochs (coordinator starts) of a database. Nodes accept only a coordinator whose history contains the
+// newest epoch that they have accepted. A database restored from a backup may lack epochs, which it then adopts from
+// the nodes. Two epochs can have the same number if two coordinators ran.
 
 import type { Database } from "bun:sqlite";
 import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
 
-/** Starts whose numbers were taken by others, as JSON. */
+/** The setting that stores, as JSON, adopted epochs whose number is already used in the epoch table. */
 const OTHERS = "other-epochs";
 
-/** All known starts, the newest of this database last. */
+/** Returns all known epochs, with this database's newest one last. */
 export function readChain(database: Database): EpochChain {
   return [...readOthers(database), ...database.query<Epoch, []>("SELECT epoch, nonce FROM epoch ORDER BY epoch").all()];
 }
 
-/** Adds starts that nodes have obeyed. Gives the newest number, from which the next start counts on. */
+/** Adds epochs that nodes have accepted. Returns the newest epoch number; the next start continues from it. */
 export function adoptEpochs(database: Database, epochs: EpochChain, atMs: number): number {
   return database.transaction(() => {
     const known = new Set(readChain(database).map(keyOf));

@@ -1,4 +1,5 @@
-// One coordinator per data directory: an exclusive flock on a file that names its holder. The kernel lets go when the process ends, however it ends.
+// Ensures that only one coordinator uses a data directory, with an exclusive flock on a file that contains the holder's
+// pid. The kernel releases the lock when the process exits for any reason.
 
 import { dlopen, FFIType } from "bun:ffi";
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
@@ -6,7 +7,9 @@ import { DavitError } from "../../src/core/model/errors.ts";
 
 const LOCK_EXCLUSIVE_NOW = 2 | 4;
 
-/** Takes the lock, or says who has it. The result lets go. */
+/**
+ * Takes the lock and returns a function that releases it. Throws `conflict` with the holder's pid if the lock is taken.
+ */
 export function lockFile(path: string): () => void {
   const file = openSync(path, "a+", 0o600);
   const libc = dlopen(process.platform === "darwin" ? "libSystem.B.dylib" : "libc.so.6", {

@@ -1,19 +1,23 @@
-// Finds a database that was copied without its write-ahead log. While a coordinator runs, the newest changes are in davit.db-wal, and
-// davit.db alone is old or empty. So the file carries the number of the running start as SQLite's user_version, and 0 after an orderly
-// end. A davit that does not know the mark leaves it alone, but adds a start: the number then says nothing any more.
+// Detects a database that was copied without its write-ahead log. While a coordinator runs, the newest changes are in
+// davit.db-wal, so davit.db alone is outdated or empty. The file is therefore marked: SQLite's user_version holds the
+// running epoch, and 0 after a clean shutdown. An older davit leaves the mark unchanged but adds an epoch, and such an
+// outdated mark is ignored.
 
 import { constants, type Database } from "bun:sqlite";
 import { existsSync, statSync } from "node:fs";
 import { DavitError } from "../../src/core/model/errors.ts";
 
-/** Where SQLite's file format has the user_version: four bytes. */
+/** The offset of the four-byte user_version in SQLite's file header. */
 const USER_VERSION_AT = 60;
 
 export function markInUse(database: Database, epoch: number): void {
   database.exec(`PRAGMA user_version = ${Math.trunc(epoch)}`);
 }
 
-/** Call before the database is closed, which deletes the log. A full disk may not take the change: then the log stays, and this is false. */
+/**
+ * Clears the mark. Call it before closing the database, which deletes the log. If the write fails, for example on a
+ * full disk, the log is kept and the result is false.
+ */
 export function markClosed(database: Database): boolean {
   try {
     database.exec("PRAGMA user_version = 0");
@@ -24,17 +28,17 @@ export function markClosed(database: Database): boolean {
   }
 }
 
-/** The bytes of a whole database, which needs no log: the mark is taken out in place. */
+/** Clears the mark in place in a serialised database, which is complete and needs no log. */
 export function withoutMark(bytes: Uint8Array): Uint8Array {
   return bytes.fill(0, USER_VERSION_AT, USER_VERSION_AT + 4);
 }
 
-/** Ask before the database is opened: SQLite makes an empty log at once. */
+/** Call this before opening the database, because SQLite creates an empty log on opening. */
 export function hasWriteAheadLog(path: string): boolean {
   return existsSync(`${path}-wal`) && statSync(`${path}-wal`).size > 0;
 }
 
-/** Throws when the database was in use, as the mark says, and its log is not there. */
+/** Call this when the log is missing. Closes the database and throws if the mark shows that it was in use. */
 export function refuseWithoutLog(database: Database, path: string): void {
   const mark = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
   if (mark === 0) return;

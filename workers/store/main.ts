@@ -1,4 +1,4 @@
-// The store's Worker: answers one request at a time, in order, from the side that holds the Store port (src/store/open.ts).
+// The entry point of the store's worker thread. Handles the requests from src/store/open.ts one at a time, in order.
 
 import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
 import type { StoreReply, StoreRequest } from "../../src/store/messages.ts";

@@ -1,5 +1,6 @@
-// Brings a database file to the schema of this binary, or back to that of an older one. A copy is kept first. All steps are one transaction:
-// what is interrupted has changed nothing. A file from a newer davit, or one whose steps were others, is refused.
+// Migrates a database to this binary's schema, or back to an older one. The pre-migration database is saved first. All
+// migrations run in one transaction, so an interruption changes nothing. A database from a newer davit, or with
+// different migrations, is rejected.
 
 import { Database } from "bun:sqlite";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -11,7 +12,10 @@ const LEDGER = `CREATE TABLE IF NOT EXISTS migration (
   hash TEXT NOT NULL
 ) STRICT`;
 
-/** Applies what is missing of `migrations`; gives the versions applied. `backup` is called once before the first change to an existing schema. */
+/**
+ * Applies the missing migrations and returns their versions. `backup` is called once before an existing schema is
+ * changed.
+ */
 export function migrate(
   database: Database,
   migrations: readonly Migration[],
@@ -32,8 +36,8 @@ export function migrate(
 }
 
 /**
- * Takes the schema back to an earlier version, with all data that this version has a place for: tables that came later are dropped. Gives
- * the versions undone. `backup` is called once before the first change.
+ * Downgrades the schema to an earlier version. Newer tables are dropped, and all other data is kept. Returns the
+ * reverted versions. `backup` is called once before the first change.
  */
 export function migrateBack(
   database: Database,
@@ -59,7 +63,7 @@ export function migrateBack(
   }
   backup(undone.at(-1) ?? 0);
   database.transaction(() => {
-    // an index goes with its table
+    // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
       for (const [name, one] of now)
         if (one.type === kind && !before.has(name)) database.exec(`DROP ${kind} "${name}"`);
@@ -68,7 +72,10 @@ export function migrateBack(
   return undone;
 }
 
-/** Versions that were applied to a file, in order. Throws `storage_failed` unless they are all of these migrations. */
+/**
+ * Returns the versions applied to the database, in order. Throws `storage_failed` if one is unknown or differs from the
+ * one in `migrations`.
+ */
 function appliedTo(database: Database, migrations: readonly Migration[]): readonly number[] {
   database.exec(LEDGER);
   const done = database
@@ -100,7 +107,7 @@ function appliedTo(database: Database, migrations: readonly Migration[]): readon
 
 type SchemaPart = { readonly name: string; readonly type: string; readonly sql: string };
 
-/** Tables and indexes that were made by name. */
+/** Returns the explicitly created tables and indexes, by name. */
 function schemaOf(database: Database): ReadonlyMap<string, SchemaPart> {
   const parts = database
     .query<SchemaPart, []>(

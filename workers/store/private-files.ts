@@ -1,22 +1,28 @@
-// The database's files are for their owner alone, also in a directory that others may enter. SQLite makes its write-ahead log with the mode of
-// the database.
+// Makes the database files readable only by their owner, even in a directory that others can access. SQLite gives the
+// write-ahead log the same mode as the database.
 
 import { chmodSync, closeSync, existsSync, fsyncSync, openSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
-/** Makes an empty file that only its owner can read, for SQLite to fill: by itself SQLite would let everybody read it. */
+/**
+ * Creates an empty file with mode 0600 for SQLite to fill, if none exists. SQLite itself would create it
+ * world-readable.
+ */
 export function makePrivate(path: string): void {
   if (!existsSync(path)) closeSync(openSync(path, "wx", 0o600));
 }
 
-/** Waits until a file, or the names in a directory, are on the disk. */
+/** Syncs a file, or a directory's entries, to disk. */
 export function syncPath(path: string): void {
   const file = openSync(path, "r");
   fsyncSync(file);
   closeSync(file);
 }
 
-/** Takes others' access to the database, its log and its copies, which earlier releases made readable. */
+/**
+ * Removes group and other access from the database, its log and the pre-migration databases. Earlier releases left them
+ * readable.
+ */
 export function tighten(database: string): void {
   const directory = dirname(database);
   for (const name of readdirSync(directory)) {
@@ -25,7 +31,7 @@ export function tighten(database: string): void {
     try {
       chmodSync(path, 0o600);
     } catch (error) {
-      // on a read-only file system, or as somebody else than the owner: what is said about the database itself is clearer
+      // On a read-only file system or as another user, opening the database gives a clearer error.
       if (!["EPERM", "EROFS"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
     }
   }

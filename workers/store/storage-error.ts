@@ -1,8 +1,8 @@
-// What SQLite says when a disk fails, in words a person can act on.
+// Translates SQLite and disk errors into messages with a hint for the user.
 
 import { DavitError, DiskFullError, reasonOf } from "../../src/core/model/errors.ts";
 
-/** A write that finds no room: SQLite rolls its transaction back, so it is known that nothing of it was written. */
+/** Matches a write that failed for lack of space. SQLite rolls the transaction back, so nothing of it was written. */
 const DISK_FULL = /SQLITE_FULL|disk is full|ENOSPC/i;
 const WAYS_OUT: readonly (readonly [RegExp, string, string])[] = [
   [
@@ -32,7 +32,7 @@ const WAYS_OUT: readonly (readonly [RegExp, string, string])[] = [
   ],
 ];
 
-/** A thrown thing as `storage_failed`, unless it is a DavitError already. */
+/** Converts a thrown value to a `storage_failed` error. A DavitError is returned unchanged. */
 export function storageError(thrown: unknown, path: string): DavitError {
   if (thrown instanceof DavitError) return thrown;
   const code = (thrown as { code?: unknown }).code;

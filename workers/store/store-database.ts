@@ -1,5 +1,6 @@
-// The database file and all that is done to it: open and check, load, commit, history. Everything is synchronous; it runs in a Worker
-// of its own, so that the coordinator's heartbeats never wait for a disk.
+// Implements all operations on the SQLite database: opening and checking it, loading records, committing changes and
+// reading history. It is synchronous and runs in its own worker thread, so the coordinator's heartbeats never wait for
+// the disk.
 
 import { Database, type Statement } from "bun:sqlite";
 import { existsSync } from "node:fs";
@@ -28,14 +29,19 @@ import { makePrivate, tighten } from "./private-files.ts";
 import { storageError } from "./storage-error.ts";
 import { type Cell, putSql, putValues, TABLES } from "./tables.ts";
 
-/** Rows of history kept, of events and of audited changes each: weeks of a small cluster, a few megabytes. */
+/**
+ * The number of events, and of audited changes, that are kept. That is weeks of history for a small cluster, and a few
+ * megabytes.
+ */
 export const KEPT_HISTORY = 10_000;
-/** Entries of refused requests kept beside them: whoever is refused often cannot push out what was changed. */
+/**
+ * Audit entries for denied requests have their own limit, so that many denials cannot push out the record of changes.
+ */
 export const KEPT_REFUSALS = 1_000;
 const IS_REFUSED = "json_extract(record, '$.outcome') = 'refused'";
-/** Trimming costs a scan, so it is done once in so many rows. */
+/** Trimming needs a table scan, so it runs only once per this many rows. */
 const TRIM_EVERY = 500;
-/** Pages of 4 KiB in the WAL after which it is folded into the file: it stays near 4 MiB. */
+/** The write-ahead log is checkpointed after this many 4 KiB pages, which keeps it near 4 MiB. */
 const CHECKPOINT_PAGES = 1_000;
 
 export type LoadedRows = {
@@ -51,7 +57,9 @@ export class StoreDatabase {
   readonly #path: string;
   readonly #unlock: () => void;
   readonly #statements = new Map<string, Statement>();
-  /** Rows of history written since it was last trimmed; at the start that is not known. */
+  /**
+   * History rows written since the last trim. The number is unknown at start-up, so the first write triggers a trim.
+   */
   #untrimmed = TRIM_EVERY;
 
   constructor(dataDir: string, acceptsLoss = false) {
@@ -66,7 +74,7 @@ export class StoreDatabase {
     }
   }
 
-  /** What the live connection says of itself: 2 (FULL) and "wal", or it would not have opened. */
+  /** Returns the connection's settings. They are always 2 (FULL) and "wal", because opening fails otherwise. */
   pragmas(): Pragmas {
     return pragmasOf(this.#database);
   }
@@ -90,7 +98,7 @@ export class StoreDatabase {
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
-    // from now on the file says that it needs its log
+    // Write the in-use mark to the main file, so that it shows that it needs its log.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
     tellCopies(this.#path, next, atMs);
   }
@@ -225,7 +233,7 @@ export class StoreDatabase {
     this.#trimAudit(`NOT ${IS_REFUSED}`, KEPT_HISTORY);
   }
 
-  /** Keeps the newest of one sort of entries. */
+  /** Deletes all but the newest `limit` audit entries that match a condition. */
   #trimAudit(condition: string, kept: number): void {
     const oldest = `SELECT seq FROM audit WHERE ${condition} ORDER BY seq DESC LIMIT 1 OFFSET ?`;
     this.#statement(`DELETE FROM audit WHERE ${condition} AND seq <= (${oldest})`).run(kept);
@@ -287,11 +295,11 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
       });
   }
   if (!hasLog && !acceptsLoss) refuseWithoutLog(database, path);
-  markClosed(database); // copies from before a migration need no log
+  markClosed(database); // Clear the mark, because pre-migration databases need no log.
   return database;
 }
 
-/** Takes a data directory that no coordinator uses back to an earlier schema, for an older davit. */
+/** Downgrades the database to an earlier schema for an older davit. No coordinator may be using the data directory. */
 export function takeBack(dataDir: string, toVersion: number): void {
   const path = join(dataDir, "davit.db");
   if (!existsSync(path)) throw new DavitError("not_found", `cannot convert ${path}: the file does not exist`);

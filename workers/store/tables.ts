@@ -1,4 +1,5 @@
-// Where each kind of record lives: its table, and which of its fields have a column of their own. Everything else is in the JSON. Pure.
+// Maps each kind of record to its SQLite table and to the fields that have their own column. The whole record is also
+// stored as JSON. Pure.
 
 import type { RecordKind, RecordKinds } from "../../src/core/model/records.ts";
 
@@ -9,7 +10,7 @@ type Table<Kind extends RecordKind> = {
   readonly columns: Readonly<Record<string, (record: RecordKinds[Kind]) => Cell>>;
 };
 
-/** `idx` is the optimistic-concurrency index; kinds without it cannot be guarded. */
+/** `idx` is the version counter for optimistic concurrency. Kinds without it cannot be used in preconditions. */
 export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   cluster: { table: "cluster", columns: {} },
   service: {
@@ -93,7 +94,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
   clusterKey: { table: "cluster_key", columns: {} },
 };
 
-/** INSERT OR REPLACE for a kind: id, its columns, the JSON. */
+/** Returns the upsert statement for a kind. Its parameters are the id, the kind's columns and the JSON record. */
 export function putSql(kind: RecordKind): string {
   const names = ["id", ...Object.keys(TABLES[kind].columns), "record"];
   return `INSERT INTO ${TABLES[kind].table} (${names.join(", ")}) VALUES (${names.map(() => "?").join(", ")})
@@ -103,7 +104,7 @@ export function putSql(kind: RecordKind): string {
       .join(", ")}`;
 }
 
-/** The values for `putSql`. */
+/** Returns the parameter values for `putSql`. */
 export function putValues<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): Cell[] {
   const columns: Table<Kind>["columns"] = TABLES[kind].columns;
   return [record.id, ...Object.values(columns).map((read) => read(record)), JSON.stringify(record)];

@@ -1,4 +1,5 @@
-// Bundles a source file with all that it imports, with the bundler that is part of the binary. The function does not run on this machine for that.
+// Bundles a function's source file and all its imports, using the bundler built into the davit binary. Bundling never
+// runs the function's code on this machine.
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
@@ -8,13 +9,16 @@ import { BUNDLE_FOLDER, BUNDLE_MAIN, MAX_BUNDLE_BYTES, PACKED } from "../../core
 import { readDiskFile } from "../compose-disk.ts";
 import { portable, type SourceMap } from "./portable.ts";
 
-/** `sources`: absolute paths of the files that were read, as far as they are known. */
+/** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
 export type Bundled = Bundle & { readonly sources: readonly string[] };
 
-/** By default the bundler runs macros, with the user's rights. Bun's types lack this option. */
+/** By default the bundler runs macros with the user's permissions. Bun's type definitions lack this option. */
 const WITHOUT_MACROS = { macros: false } as const;
 
-/** `path` is absolute. Messages name files relative to `cwd`. Never rejects for what a file holds. */
+/**
+ * `path` is absolute. Messages name files relative to `cwd`. Errors in the source files are returned as problems, never
+ * thrown.
+ */
 export async function bundleFunction(path: string, cwd: string): Promise<Bundled> {
   const refused = (fault: string, sources = [path]): Bundled => {
     return {
@@ -65,7 +69,7 @@ function faultOfSource(path: string): string | undefined {
   return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
 }
 
-/** Nothing is minified: programs and stack traces use the names of classes and functions. */
+/** Does not minify, because programs and stack traces use the names of classes and functions. */
 function build(entry: string): Promise<Bun.BuildOutput> {
   return Bun.build({
     ...WITHOUT_MACROS,
@@ -73,7 +77,7 @@ function build(entry: string): Promise<Bun.BuildOutput> {
     target: "bun",
     format: "esm",
     sourcemap: "external",
-    // the bundler would write this machine's values into the code
+    // Without these definitions, the bundler would inline this machine's values.
     define: {
       "process.env.NODE_ENV": '"production"',
       __dirname: `"${BUNDLE_FOLDER}"`,

@@ -1,5 +1,5 @@
-// davit function dev: runs a function on this machine, with the bundler and the runtime that the cluster uses, and starts it again when one of
-// its files changes. While the sources have an error, the last good version keeps running.
+// Implements `davit function dev`: runs a function on this machine with the cluster's bundler and runtime, and restarts
+// it when one of its files changes. While the sources have an error, the last good version keeps running.
 
 import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ import { renderError } from "../render/error.ts";
 import type { Bundled } from "./bundle.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 
-/** Files are polled: that works with every editor's way to save, and on shared folders. */
+/** Files are polled, because polling works however an editor saves files, and on shared folders. */
 const LOOK_MS = 150;
 
 type Variables = Readonly<Record<string, string>>;
@@ -47,7 +47,7 @@ export async function develop(
   }
 }
 
-/** The port itself, or for 0 any free one. */
+/** Returns the requested port if it is free, or any free port for 0. */
 function freePort(wanted: number): number {
   try {
     const listener = Bun.listen({
@@ -71,7 +71,7 @@ class LocalFunction {
   readonly #context: CliContext;
   readonly #source: FunctionSource;
   readonly #scratch = mkdtempSync(join(tmpdir(), "davit-function-"));
-  /** When each watched path was last changed. */
+  /** The last change time (ctime) of each watched path. */
   readonly #stamps = new Map<string, number | undefined>();
   #child: Bun.Subprocess | undefined;
   #running: Version | undefined;
@@ -93,7 +93,7 @@ class LocalFunction {
       const sources = bundles.get(path)?.sources ?? [];
       const envFiles = (flags.envFile ?? []).map((file) => resolve(this.#context.cwd, file));
       const own = sources.filter((file) => !file.includes("/node_modules/"));
-      // folders change when a missing file or package appears
+      // Folders are watched too, because they change when a missing file or package appears.
       const packages = [this.#context.cwd, dirname(path)].map((folder) => join(folder, "node_modules"));
       for (const file of [...own, ...own.map(dirname), ...packages, ...envFiles])
         if (!this.#stamps.has(file)) this.#stamps.set(file, stampOf(file));
@@ -117,7 +117,7 @@ class LocalFunction {
     }
   }
 
-  /** As in the cluster, the function gets the given variables only, and none of the shell. */
+  /** As in the cluster, the function gets only the configured variables and inherits none from the shell. */
   async start(version: Version, settings: Variables): Promise<Bun.Subprocess> {
     await this.#stop();
     const folder = join(this.#scratch, "bundle");

@@ -1,4 +1,4 @@
-// Finds the functions among the services, each with the job of its schedule and its addresses.
+// Finds the services that are functions, each with its scheduled job and its URLs.
 
 import type { DavitClient } from "../../client/types.ts";
 import type { ServiceView } from "../../contract/services.ts";
@@ -9,7 +9,7 @@ import { FUNCTIONS } from "../../core/protocol/unknown-to-agent.ts";
 import { stackOf } from "./flags.ts";
 
 export type FunctionView = {
-  /** As given to `davit function deploy`; for a function of a Compose file, the full name of its service. */
+  /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */
   readonly name: string;
   readonly service: ServiceView;
   readonly job?: ServiceView;
@@ -35,7 +35,10 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
   return views.filter(({ service }) => !views.some(({ job }) => job === service));
 }
 
-/** An older coordinator would take a function for an image, and let the nodes look for it in a registry. */
+/**
+ * Throws if the stack has functions and the coordinator is too old for them. It would treat a function as an image, and
+ * the nodes would try to pull it from a registry.
+ */
 export async function checkKnowsFunctions(client: DavitClient, { name, services }: StackSpec): Promise<void> {
   if (!services.some(({ template }) => isFunction(template.container))) return;
   const { protocol } = await client("GET /v1/version");
@@ -45,7 +48,7 @@ export async function checkKnowsFunctions(client: DavitClient, { name, services 
   });
 }
 
-/** Throws `not_found`. */
+/** Finds a function by its name or its service name. Throws `not_found`. */
 export function named(functions: readonly FunctionView[], ref: string): FunctionView {
   const found = functions.find(({ name, service }) => name === ref || service.name === ref);
   if (found !== undefined) return found;

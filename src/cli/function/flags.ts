@@ -1,4 +1,5 @@
-// The flags of `davit function deploy` as a Compose file, so that one loader checks both ways to describe a function. Pure.
+// Defines the flags of `davit function deploy` and converts them to a Compose file, so that one loader validates
+// functions from flags and from Compose files. Pure.
 
 import { basename, dirname, extname } from "node:path";
 import type { Problem } from "../../compose/tree/node.ts";
@@ -9,7 +10,7 @@ const one = (placeholder: string, brief: string) =>
   ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
 const many = (placeholder: string, brief: string) => ({ ...one(placeholder, brief), variadic: true }) as const;
 
-/** Flags that `davit function dev` has too. */
+/** Flags shared with `davit function dev`. */
 export const RUN_FLAGS = {
   env: many("NAME=VALUE", "set an environment variable"),
   envFile: many("FILE", "read environment variables from this file"),
@@ -37,12 +38,15 @@ export type FunctionFlags = {
     : string;
 };
 
-/** What the Compose file is called in the loader's messages. */
+/** The name of the generated Compose file in the loader's messages. */
 export const FLAGS_FILE = "flags";
-/** The name stands twice in that of the function's job, which may have 63 characters. */
+/**
+ * The length is limited because the name appears twice in the name of the function's job, which can have at most 63
+ * characters.
+ */
 const NAME = /^(?!x-)[a-z0-9][a-z0-9-]{0,23}$/;
 
-/** The flag for each key of the service. */
+/** Maps keys of the generated service to the flags that set them. */
 const FLAG_OF: Readonly<Record<string, string>> = {
   "x-davit.ingress": "--host",
   ports: "--publish",
@@ -58,12 +62,18 @@ const FLAG_OF: Readonly<Record<string, string>> = {
   "x-davit.schedule": "--schedule",
 };
 
-/** Each function has a stack of its own. The prefix keeps it from replacing a Compose project of the same name. */
+/**
+ * Returns the name of a function's stack. Each function has its own stack; the prefix keeps it from replacing a Compose
+ * project of the same name.
+ */
 export function stackOf(name: string): string {
   return `fn-${name}`;
 }
 
-/** `path` is absolute. Throws `invalid_input`. */
+/**
+ * Returns the function's name: the explicit name, or one derived from `path`, which is absolute. Throws
+ * `invalid_input`.
+ */
 export function nameOf(path: string, given: string | undefined): string {
   const file = basename(path, extname(path));
   const usual = ["index", "main"].includes(file) ? basename(dirname(path).replace(/\/src$/, "")) : file;
@@ -74,7 +84,7 @@ export function nameOf(path: string, given: string | undefined): string {
   });
 }
 
-/** Throws `invalid_input` for flags that the loader would not understand. */
+/** Generates the Compose file for the flags. Throws `invalid_input` for flag values that cannot be converted. */
 export function composeOf(name: string, path: string, flags: FunctionFlags): string {
   const { schedule: cron, timezone, idle, publish, network = [] } = flags;
   if (timezone !== undefined && cron === undefined)
@@ -103,7 +113,7 @@ export function composeOf(name: string, path: string, flags: FunctionFlags): str
     networks: external(network),
     secrets: external(secrets.map(([, secret]) => secret)),
   };
-  // the shell has replaced variables already
+  // Escape `$`, because the shell has already expanded variables.
   return JSON.stringify(file, undefined, 1).replaceAll("$", "$$$$");
 }
 
@@ -124,7 +134,10 @@ function secretOf(text: string): readonly [variable: string, secret: string] {
   });
 }
 
-/** A message of the loader at its line of a source file, or with the flag that it is about. */
+/**
+ * Converts a problem from the loader to an error detail that points to a line of a source file, or to the flag that
+ * caused it.
+ */
 export function detailOf({ at, path, message }: Problem): ErrorDetail {
   if (at.file !== FLAGS_FILE) return { at, message };
   const key = path.split(".").slice(2).join(".");

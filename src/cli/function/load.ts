@@ -1,4 +1,4 @@
-// Turns a source file and flags into the stack of one function, or into one error with all problems.
+// Builds the stack of one function from its source file and flags, or throws one error that lists all problems.
 
 import { relative } from "node:path";
 import type { Loaded } from "../../compose/load.ts";
@@ -13,7 +13,10 @@ import { composeOf, detailOf, FLAGS_FILE, type FunctionFlags, stackOf } from "./
 
 export type FunctionSource = { readonly name: string; readonly path: string; readonly flags: FunctionFlags };
 
-/** Throws `invalid_input`; warnings go to standard error. `bundles` receives the bundle, also if it has problems. */
+/**
+ * Throws `invalid_input`, and prints warnings to standard error. The bundle is added to `bundles` even if it has
+ * problems.
+ */
 export async function loadFunction(
   context: CliContext,
   { name, path, flags }: FunctionSource,
@@ -32,7 +35,8 @@ export async function loadFunction(
   const { stack, merged, problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(detailOf))
     note(context, `warning: ${at === undefined ? where : placeKey(at)}: ${message}`);
-  // errors of the coordinator must not name lines of a file that the user has never seen
+  // Drop the entries, so that the coordinator's errors do not point to lines of the generated Compose file, which the
+  // user has never seen.
   if (stack !== undefined && merged !== undefined) return { stack, merged: { ...merged, entries: new Map() } };
   throw new DavitError("invalid_input", `cannot use ${relative(context.cwd, path) || "."}: ${countOf(problems)}`, {
     details: problems.map(detailOf),

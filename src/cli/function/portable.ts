@@ -1,5 +1,5 @@
-// Removes from a bundle what depends on where the project lies and where the command runs. So unchanged sources replace no task, whoever deploys
-// them. The bundler writes paths relative to the current directory.
+// Makes a bundle independent of the project's location and of the current directory, to which the bundler's paths are
+// relative. Unchanged sources then give the same bundle, so no task is replaced, whoever deploys them.
 
 import { basename, dirname, relative, resolve } from "node:path";
 
@@ -9,10 +9,10 @@ export type SourceMap = {
   readonly mappings: string;
 };
 
-/** What follows `column` in a line has moved `by` characters. */
+/** The text after `column` in a line has moved by `offset` characters. */
 type Shift = { readonly column: number; readonly by: number };
 
-/** `inputs`: the bundled files; `folder`: that of the function's file. */
+/** `inputs` are the bundled files. `folder` contains the function's source file. */
 export async function portable(
   code: string,
   map: SourceMap,
@@ -21,7 +21,7 @@ export async function portable(
 ): Promise<{ readonly code: string; readonly map: string }> {
   const comments = new Set(inputs.flatMap((name) => [`// ${name}`, `/* ${name} */`]));
   const invented = await namesAfterFolders(inputs, folder);
-  // a word that occurs in the sources may be the user's own
+  // An identifier that occurs in the sources may be the user's own, so it is not renamed.
   const words = [...new Set(code.match(invented))].filter(
     (word) => !map.sourcesContent.some((text) => text?.includes(word) === true),
   );
@@ -41,7 +41,7 @@ export async function portable(
       return renamed;
     });
   const sources = map.sources.map((name) => relative(folder, name).replace(/^.*\/node_modules\//, "node_modules/"));
-  // stack traces need places only, and the texts would double the size
+  // Stack traces need only positions, and the source texts would double the size.
   const sourcesContent = sources.map(() => "");
   return {
     code: lines.join("\n"),
@@ -49,7 +49,10 @@ export async function portable(
   };
 }
 
-/** The bundler names the variables of shop/index.ts shop_default, exports_shop and so on. It is asked how it spells each folder. */
+/**
+ * Returns a pattern for identifiers that the bundler derives from folder names, such as shop_default and exports_shop
+ * for shop/index.ts. A trial build shows how it spells each folder name.
+ */
 async function namesAfterFolders(inputs: readonly string[], folder: string): Promise<RegExp> {
   const patterns = ["(?!)"];
   for (const path of inputs.map((name) => resolve(name))) {
@@ -68,7 +71,10 @@ async function namesAfterFolders(inputs: readonly string[], folder: string): Pro
 
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/** One line of a source map. Each segment starts with twice its distance from the one before, in base 32 with the lowest digit first. Pure. */
+/**
+ * Applies column shifts to one line of source map mappings. Each segment starts with twice its distance from the
+ * previous one, in base 32 with the lowest digit first (VLQ). Pure.
+ */
 export function shifted(segments: string, shifts: readonly Shift[]): string {
   let to = 0;
   return segments.replaceAll(/(?<=^|,)[g-z0-9+/]*[A-Za-f]/g, (digits) => {
@@ -79,7 +85,7 @@ export function shifted(segments: string, shifts: readonly Shift[]): string {
   });
 }
 
-/** All digits but the last have 32 added. */
+/** Encodes a number as VLQ digits. All digits but the last have the continuation bit (32) set. */
 function digitsOf(value: number): string {
   return value < 32 ? DIGITS.charAt(value) : DIGITS.charAt(32 + (value % 32)) + digitsOf(Math.floor(value / 32));
 }

@@ -1,4 +1,5 @@
-// davit function: deploy, dev, ls, logs and rm. Functions are services, so `davit service` and `davit rollout` do the rest.
+// Defines the `davit function` commands: deploy, dev, ls, logs and rm. Functions are services, so `davit service` and
+// `davit rollout` cover everything else.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -45,7 +46,10 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   },
 });
 
-/** Refuses a deployment that would remove other services, or take a function offline because its flags were forgotten. */
+/**
+ * Rejects a deployment that would remove other services, or that would make the function unreachable because flags such
+ * as --host were forgotten.
+ */
 async function checkReplaces(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
   const client = await context.client();
   const stack = stackOf(name);
@@ -147,7 +151,7 @@ const logs = buildCommand<LogFlags, [string], CliContext>({
     const found = named(await listFunctions(client), ref);
     const runs =
       found.job === undefined ? [] : await client("GET /v1/services/{ref}/tasks", { ref: found.job.id, all: true });
-    // "no task has run yet" would seem to be about the function
+    // Skip a job without runs: its message "no task has run yet" would seem to be about the function itself.
     const services = runs.length > 0 || flags.follow ? servicesOf(found) : [found.service];
     await Promise.all(
       services.map(({ id }) =>

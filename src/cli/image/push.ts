@@ -1,4 +1,5 @@
-// Takes images from this machine's engine, a file or standard input, decides what they are called and whether the nodes can run them, and sends them.
+// Pushes images to the cluster from this machine's Docker, a file or standard input. Chooses their names, warns about
+// nodes with a different platform, and uploads them.
 
 import { spawn } from "node:child_process";
 import { createReadStream } from "node:fs";
@@ -15,14 +16,14 @@ import { type CliContext, note } from "../context.ts";
 import { bytes } from "../render/units.ts";
 import { type Pushed, uploadImage } from "./upload.ts";
 
-/** /tmp is often in memory. */
+/** Not /tmp, which is often in memory and so unsuitable for large files. */
 const LARGE_FILES = "/var/tmp";
 const ARCHIVE_NAME = /^[./]|\.(tar|tgz|gz|zst)$/i;
 const IMAGE_ID = /^(sha256:)?[0-9a-f]{12,64}$/;
 
 export type PushOptions = { readonly name?: string; readonly stack?: string };
 
-/** `source`: the name of a local image, a file, or "-". */
+/** `source` is the name of a local image, a file path, or "-" for standard input. */
 export async function pushImages(
   context: CliContext,
   source: string,
@@ -48,7 +49,7 @@ export async function pushLocalImage(
       wayOut: `docker image ls lists the names. For a file, write ./${image}`,
     });
   if (IMAGE_ID.test(image) || image.includes("@")) return await push(context, image, saved(context, image), options);
-  // without a tag, docker saves all tags
+  // Always pass a tag: without one, `docker save` exports all tags.
   const name = pushedName(image);
   return await push(context, image, saved(context, name), { name, ...options });
 }
@@ -57,7 +58,10 @@ export function describePushed({ reference, sentBytes, sizeBytes }: Pushed): str
   return `${shortReference(reference)} is in the cluster: ${bytes(sizeBytes)}, ${sentBytes === 0 ? "nothing to send" : `${bytes(sentBytes)} sent`}`;
 }
 
-/** The nodes by platform. Throws `not_supported` if the coordinator stores no images, before any work is done for it. */
+/**
+ * Returns the nodes grouped by platform. Throws `not_supported` if the coordinator cannot store images, so that the
+ * command fails before it does any work.
+ */
 export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();
   await client("GET /v1/images").catch((cause: unknown) => {
@@ -69,7 +73,9 @@ export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap
   return await nodePlatforms(context);
 }
 
-/** The nodes by platform, such as "linux/amd64". Works with a coordinator that cannot store images, too. */
+/**
+ * Returns the nodes grouped by platform, such as "linux/amd64". Also works with a coordinator that cannot store images.
+ */
 export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();
   const nodes = (await client("GET /v1/nodes")).filter(({ platform }) => platform.arch !== "");
@@ -94,7 +100,10 @@ async function push(context: CliContext, what: string, input: Bytes, options: Pu
   return pushed;
 }
 
-/** One image for each name: of several platforms, the one that most nodes have. */
+/**
+ * Chooses one image for each name. If there are images for several platforms, it picks the platform with the most
+ * nodes.
+ */
 function chooseImages(
   what: string,
   images: readonly ArchivedImage[],

@@ -1,5 +1,5 @@
-// Sends an image to the cluster: only what the coordinator lacks, compressed, with progress. A connection that breaks is opened again, and the
-// upload continues where it stopped.
+// Uploads an image to the cluster, compressed and with progress output. Sends only the data that the coordinator lacks.
+// If the connection breaks, it reconnects and resumes the upload.
 
 import type { ImageView } from "../../contract/images.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -10,9 +10,12 @@ import { type CliContext, note, pause } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
 import { bytes } from "../render/units.ts";
 
-/** What `docker push` uses. */
+/** The same level as `docker push`. */
 const GZIP_LEVEL = 6;
-/** Waits after failures without progress. Together they outlast a restart of the coordinator, and its wait for a silent upload. */
+/**
+ * Delays between retries while the upload makes no progress. Their sum exceeds a restart of the coordinator, and its
+ * timeout for a stalled upload.
+ */
 const RETRY_MS: readonly number[] = [500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000];
 const PASSING: ReadonlySet<string> = new Set(["unavailable", "timeout", "conflict"]);
 const SHOW_EVERY_MS = { terminal: 200, log: 10_000 } as const;
@@ -56,9 +59,9 @@ export async function uploadImage(
 }
 
 class Progress {
-  /** Uncompressed. */
+  /** Uncompressed bytes still to send. */
   leftBytes = 0;
-  /** Compressed. */
+  /** Compressed bytes sent so far. */
   sentBytes = 0;
   readonly #context: CliContext;
   readonly #name: string;

@@ -1,4 +1,5 @@
-// davit image: images that the cluster stores itself, so that it needs no registry.
+// Defines the `davit image` commands: push, ls and rm. They manage images that the cluster stores itself, so that no
+// registry is needed.
 
 import { buildCommand } from "@stricli/core";
 import type { ImageView } from "../../contract/images.ts";

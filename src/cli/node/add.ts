@@ -1,5 +1,5 @@
-// davit node add: joins hosts over SSH, several at once, with each step shown. What it needs of the user's SSH files is read here, where
-// they are; the coordinator does the join.
+// Defines `davit node add`, which joins hosts to the cluster over SSH, in parallel, and shows each step. The CLI reads
+// the user's SSH files, because they are on this machine; the coordinator performs the join.
 
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../../client/types.ts";
@@ -130,11 +130,13 @@ type Job = {
   readonly questions: JoinQuestions;
   readonly hostKeys: HostKeyQuestion;
   readonly signal: AbortSignal;
-  /** No other host joins: the command ends with the failure. */
+  /** True if this is the only host to add, so its failure is the command's error. */
   readonly isAlone: boolean;
 };
 
-/** Joins one host; asks for what is missing and tries again, as long as the answers change something. */
+/**
+ * Joins one host. After a failure it prompts for missing input and retries, as long as the answers change the request.
+ */
 async function join(job: Job, target: string): Promise<NodeView> {
   const { context, board, hostKeys, signal, isAlone } = job;
   try {
@@ -152,7 +154,7 @@ async function join(job: Job, target: string): Promise<NodeView> {
           board.ended(target);
           const known = await memberAt(client, request, error);
           if (known === undefined) {
-            // the error says it, of a host alone and of a key that was not accepted
+            // For a single host or an unaccepted host key, the final error already reports the failure.
             if (!isAlone && !isForItsKey(error)) for (const progress of failed) board.step(target, progress);
             throw shownError(error, skippedKeys);
           }
@@ -195,16 +197,18 @@ function requestOf(job: Job, resolved: Omit<Resolved, "lockedKeys" | "skippedKey
   };
 }
 
-/** Shows a step. Failed ones are collected: a question may help, and then nothing has failed. */
+/**
+ * Prints a join step. Failed steps are collected and not printed yet, because a prompt and a retry may still fix them.
+ */
 function tell({ board, hostKeys }: Job, target: string, progress: JoinProgress, failed: JoinProgress[]): void {
   const { step, state } = progress;
-  // a host that let the user in has shown its key
+  // Once the login has succeeded, the host cannot present a new key.
   if (step !== "connect" || state === "done") hostKeys.settled(target);
   if (state === "failed") failed.push(progress);
   board.step(target, progress, state === "failed");
 }
 
-/** A request that may do better after a question, or undefined. */
+/** Prompts the user for input that may fix the error. Returns the request to retry with, or undefined. */
 async function mend(
   { context, questions, hostKeys }: Job,
   target: string,
@@ -217,12 +221,15 @@ async function mend(
   return context.canAsk && (await hostKeys.isRight(target, key)) ? withHostKey(request, key) : undefined;
 }
 
-/** The host's node, when that it is one already is all that stands in the way: the command may be run again. */
+/**
+ * Returns the host's node if the only error is that the host is already a member. This makes it safe to run the command
+ * again.
+ */
 async function memberAt(client: DavitClient, request: JoinRequest, error: unknown): Promise<NodeView | undefined> {
   if (!(error instanceof DavitError) || error.details.length !== 1) return undefined;
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
-  // under another address it is for the user to say which is right
+  // If the node has a different address, the user must decide which one is right.
   return node !== undefined && isAt(node, request) ? node : undefined;
 }
 
@@ -230,7 +237,10 @@ function isAt({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | 
   return [port === 22 ? host : "", `${host}:${port}`].includes(address);
 }
 
-/** Without the host key's own line, which is for programs. A login that failed says which key files could not be used. */
+/**
+ * Prepares an SSH error for display: removes the known_hosts line, which is meant for programs, and lists the key files
+ * that could not be used.
+ */
 function shownError(error: unknown, skippedKeys: readonly string[]): unknown {
   if (!(error instanceof DavitError) || error.code !== "ssh_failed") return error;
   const details = error.details.filter(({ where }) => where !== "known_hosts");
@@ -246,7 +256,9 @@ function isForItsKey(error: unknown): boolean {
   return error instanceof DavitError && error.kind === "host_key_unknown";
 }
 
-/** One host's error as it is; those of several together. */
+/**
+ * Returns the error unchanged if only one host was given. Otherwise combines the errors of all failed hosts into one.
+ */
 function failureOf(failures: readonly Failure[], total: number): unknown {
   const [first] = failures;
   if (failures.length === 1 && total === 1) return first?.error;

@@ -1,4 +1,5 @@
-// Services that stop when a node goes, because their data is on it alone.
+// Finds the volumes whose data is only on one node. The services that use them stop when that node is drained or
+// removed.
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
@@ -6,7 +7,7 @@ import type { CliContext } from "../context.ts";
 
 type Bound = { readonly volume: VolumeView; readonly users: readonly string[] };
 
-/** Volumes that have their data on this node alone, and which services use them there. */
+/** Returns the volumes in use whose data is only on this node, each with the services that use it there. */
 export async function boundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly Bound[]> {
   const client = await context.client();
   const running = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
@@ -19,7 +20,7 @@ export async function boundVolumes(context: CliContext, { id, name }: NodeView):
   });
 }
 
-/** "shop_db (shop_data); shop_web (shop_files)" */
+/** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */
 export function placesOf(bound: readonly Bound[]): string {
   return bound.map(({ volume, users }) => `${users.join(", ")} (${volume.name})`).join("; ");
 }

@@ -1,4 +1,5 @@
-// davit node check: measures the ways between nodes through the mesh, one after the other, and says what is wrong with them.
+// Defines `davit node check`, which tests the mesh connections between nodes, one pair at a time, and explains the
+// problems it finds.
 
 import { buildCommand } from "@stricli/core";
 import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
@@ -53,7 +54,7 @@ async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise
   if (checks.some(({ verdict }) => verdict === "bad")) this.process.exitCode = EXIT.failed;
 }
 
-/** Throws `invalid_input` when there is no pair to check. */
+/** Returns the directed pairs of nodes to test. Throws `invalid_input` if there are none. */
 export function pairsOf(all: readonly NodeView[], named: readonly NodeView[], isAll: boolean): readonly Pair[] {
   if (named.length === 0 && !isAll)
     throw new DavitError("invalid_input", "no node is given", {
@@ -74,7 +75,7 @@ export function pairsOf(all: readonly NodeView[], named: readonly NodeView[], is
   return wanted;
 }
 
-/** A node that cannot be asked is a fault of its own kind, and the others are still to be checked. */
+/** Reports an unreachable node as a failed check instead of throwing, so that the other pairs are still tested. */
 async function checkOne(from: NodeView, to: NodeView, ask: () => Promise<PeerCheckView>): Promise<PeerCheckView> {
   try {
     return await ask();

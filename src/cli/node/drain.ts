@@ -1,4 +1,4 @@
-// davit node drain: moves a node's tasks elsewhere and waits until it is empty.
+// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
@@ -61,7 +61,10 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
   await untilDrained(this, node, flags.timeout);
 }
 
-/** One after the other, so that few services stop at a time. False when the user does not want to wait. Throws `conflict` if one stays and nobody can be asked. */
+/**
+ * Moves the node's volumes one at a time, so that few services are stopped at once. Returns false if the user stops
+ * waiting. Throws `conflict` if a volume did not move, --yes is not set and the user cannot be prompted.
+ */
 async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
@@ -86,7 +89,10 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
   });
 }
 
-/** Says which services stop, and asks on a terminal: their data does not move with them. */
+/**
+ * Lists the services that will stop because their data stays on the node, and asks for confirmation if there is a
+ * terminal.
+ */
 async function isAgreed(context: CliContext, ref: string, yes: boolean): Promise<boolean> {
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
@@ -101,7 +107,7 @@ async function isAgreed(context: CliContext, ref: string, yes: boolean): Promise
   return yes || !context.canAsk || (await agrees(context, `Drain ${name}?`));
 }
 
-/** Waits until the tasks have left the node, and says the result. Throws `timeout`. */
+/** Waits until all tasks have left the node, and prints the result. Throws `timeout`. */
 async function untilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<void> {
   const client = await context.client();
   const seen = new Set<string>();
@@ -131,7 +137,10 @@ async function untilDrained(context: CliContext, node: NodeView, timeoutMs: numb
   say(context, left.length === 0 ? `${node.name} is empty` : renderUnstopped(node.name, left));
 }
 
-/** Whether all of these tasks were told to stop, and the node cannot stop them because its engine does not answer. */
+/**
+ * Returns true if all these tasks should stop, but the node cannot stop them because its Docker engine does not
+ * respond.
+ */
 async function waitOnlyForEngine(context: CliContext, { id }: NodeView, left: readonly TaskView[]): Promise<boolean> {
   if (left.some(({ desired }) => desired === "running")) return false;
   const client = await context.client();
@@ -143,7 +152,7 @@ function renderUnstopped(name: string, left: readonly TaskView[]): string {
   return `${name} is drained, but Docker does not answer there. These tasks may run until it does: ${names}`;
 }
 
-/** What ran there and fits nowhere else, by name. */
+/** Prints the drained tasks that no other node can run, with the reason. */
 function tellHomeless(context: CliContext, tasks: readonly TaskView[]): void {
   for (const task of tasks)
     if (task.node === undefined && task.reason !== "") note(context, `${task.name} has no other node: ${task.reason}`);
@@ -155,7 +164,7 @@ function renderLeft(name: string, left: readonly TaskView[]): string {
   return `${name}: ${left.length} ${left.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${rest}`;
 }
 
-/** Ended tasks stay on the node's record as history; they are not in the way. */
+/** Ended tasks stay in the node's task list as history; they do not block the drain. */
 function isStillThere(task: TaskView): boolean {
   return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);
 }

@@ -1,5 +1,5 @@
-// Keys of hosts that are new to the user. When several hosts join, they show their keys at different times: the keys are collected until
-// every host has shown its own or failed, and the user is asked once about all of them.
+// Asks the user to accept unknown SSH host keys. When several hosts join, their keys arrive at different times. They
+// are collected until every host has presented its key or failed, so that the user is asked only once.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -9,14 +9,14 @@ import { agrees, type CliContext } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 
 export type NewHostKey = {
-  /** "10.0.0.11" or "[10.0.0.11]:2222": the host itself, or one on the way to it. */
+  /** "10.0.0.11" or "[10.0.0.11]:2222": the target host or a jump host. */
   readonly host: string;
   readonly type: string;
   readonly fingerprint: string;
   readonly knownHostsLine: string;
 };
 
-/** The key that a host was refused for, if it was. */
+/** Returns the host key from a `host_key_unknown` error, or undefined for other errors. */
 export function newHostKeyOf(error: unknown): NewHostKey | undefined {
   if (!(error instanceof DavitError) || error.kind !== "host_key_unknown") return undefined;
   const knownHostsLine = error.details.find(({ where }) => where === "known_hosts")?.message ?? "";
@@ -28,12 +28,15 @@ export function newHostKeyOf(error: unknown): NewHostKey | undefined {
   }))[0];
 }
 
-/** The request with a key that the user has accepted: this one, and no other that the host may show next time. */
+/**
+ * Adds an accepted key to the request. Only this key is trusted, not a different one that the host may present on the
+ * next attempt.
+ */
 export function withHostKey(request: JoinRequest, { knownHostsLine }: NewHostKey): JoinRequest {
   return { ...request, knownHosts: [...request.knownHosts, knownHostsLine] };
 }
 
-/** Shows the keys and asks whether they are right. */
+/** Shows the keys and asks the user to accept them. */
 export async function agreesToHostKeys(context: CliContext, keys: readonly NewHostKey[]): Promise<boolean> {
   const rows = [...new Map(keys.map(({ host, type, fingerprint }) => [host, [host, type, fingerprint]])).values()];
   const isOne = rows.length === 1;
@@ -47,7 +50,7 @@ export async function agreesToHostKeys(context: CliContext, keys: readonly NewHo
 
 export class HostKeyQuestion {
   readonly #targets: readonly string[];
-  /** Hosts that may still show a new key. */
+  /** Hosts that may still present a new key. */
   readonly #awaited: Set<string>;
   readonly #shown = new Map<string, { readonly key: NewHostKey; readonly answer: (isRight: boolean) => void }>();
   readonly #ask: (keys: readonly NewHostKey[]) => Promise<boolean>;
@@ -58,12 +61,12 @@ export class HostKeyQuestion {
     this.#ask = ask;
   }
 
-  /** This host shows no new key any more. */
+  /** Records that this host will present no more new keys. */
   settled(target: string): void {
     if (this.#awaited.delete(target)) this.#askIfComplete();
   }
 
-  /** Resolves with the user's answer, once every other host is settled or has shown its key. */
+  /** Resolves with the user's answer. The user is asked once every other host is settled or has presented its key. */
   isRight(target: string, key: NewHostKey): Promise<boolean> {
     return new Promise((resolve) => {
       this.#shown.set(target, { key, answer: resolve });
@@ -72,7 +75,7 @@ export class HostKeyQuestion {
     });
   }
 
-  /** Ends the waiting without an answer. */
+  /** Cancels the waiting confirmations, which resolve with false. */
   cancel(): void {
     for (const { answer } of this.#shown.values()) answer(false);
     this.#shown.clear();
@@ -83,7 +86,7 @@ export class HostKeyQuestion {
     const shown = new Map(this.#shown);
     this.#shown.clear();
     const answered = (isRight: boolean): void => {
-      // behind an accepted host there may be another one, which shows its own key then
+      // The accepted host may be a jump host, and then the next host presents its own key.
       if (isRight) for (const target of shown.keys()) this.#awaited.add(target);
       for (const { answer } of shown.values()) answer(isRight);
     };

@@ -1,5 +1,5 @@
-// The steps of joins that run at the same time. On a terminal: what each host does now, below what is done. Elsewhere: a line for each step that
-// is done, and now and then one for a step that takes long.
+// Prints the progress of hosts that join at the same time. On a terminal, the running steps are updated in place below
+// the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
 
 import type { JoinProgress } from "../../contract/nodes.ts";
 import { type CliContext, note } from "../context.ts";
@@ -8,21 +8,21 @@ import { type Paint, paintFor } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { duration } from "../render/units.ts";
 
-/** Shorter steps need no time beside them. */
+/** The duration of shorter steps is not printed. */
 const WORTH_TELLING_MS = 100;
-/** Without a terminal, a step that takes longer says so often how far it is. */
+/** Without a terminal, the interval between progress lines for a slow step. */
 const SILENT_MS = 10_000;
 
-/** `toldMs`: the step's age when a line was last printed about it. */
+/** `lastPrintedMs` is the step's elapsed time when its last progress line was printed. */
 type Running = { readonly line: string; readonly toldMs: number };
 
 export class JoinBoard {
   readonly #context: CliContext;
   readonly #live: LiveLines;
   readonly #paint: Paint;
-  /** What is being done now, by host and step: a host may do several at once. */
+  /** The running steps, by host and step name. A host can run several at once. */
   readonly #now = new Map<string, Map<string, Running>>();
-  /** Lines for after the question that is on the terminal; undefined while there is none. */
+  /** Lines buffered while a prompt is on the terminal. Undefined if there is no prompt. */
   #held: string[] | undefined;
 
   constructor(context: CliContext) {
@@ -34,7 +34,10 @@ export class JoinBoard {
     });
   }
 
-  /** `isToldLater`: the step's last line follows later, or something else says it. */
+  /**
+   * Records and prints the progress of a step. With `skipResultLine`, the step's result is not printed, because it is
+   * reported later or elsewhere.
+   */
   step(target: string, progress: JoinProgress, isToldLater = false): void {
     const { state, step, message, elapsedMs } = progress;
     const running = this.#now.get(target) ?? new Map<string, Running>();
@@ -55,18 +58,18 @@ export class JoinBoard {
     this.note(`${target}  ${this.#paint(tone, state === "failed" ? `${step} failed` : step)}: ${words}`);
   }
 
-  /** The host does nothing any more. */
+  /** Removes the host's running steps from the display. */
   ended(target: string): void {
     this.#now.delete(target);
     this.#draw();
   }
 
-  /** Takes the live lines away. */
+  /** Clears the live lines. */
   close(): void {
     if (this.#context.isTerminal) this.#live.clear();
   }
 
-  /** A line that stays. */
+  /** Prints a permanent line. */
   note(line: string): void {
     if (this.#held !== undefined) this.#held.push(line);
     else if (this.#context.isTerminal) this.#live.print(line, this.#lines());
@@ -81,7 +84,7 @@ export class JoinBoard {
     return [...this.#now.values()].flatMap((running) => [...running.values()].map(({ line }) => line));
   }
 
-  /** Keeps the terminal free for a question. What happens meanwhile is printed after it. */
+  /** Pauses output while `ask` prompts the user. Lines from that time are printed afterwards. */
   async hold<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
     this.close();
     const held: string[] = [];

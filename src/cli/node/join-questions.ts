@@ -1,5 +1,6 @@
-// What a question on the terminal can mend in a join: a sudo password, the passphrase of a key, a host of another cluster that may be gone.
-// One question at a time, though several hosts join at once; an answer that fits other hosts too is not asked for again.
+// Prompts the user for input that can fix a failed join: a sudo password, a key's passphrase, or permission to take
+// over a host of another cluster. Shows one prompt at a time, even when several hosts join at once. An unlocked key is
+// reused for the other hosts.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { JoinRequest } from "../../contract/nodes.ts";
@@ -13,7 +14,7 @@ const MAX_PASSPHRASES = 3;
 export class JoinQuestions {
   readonly #context: CliContext;
   readonly #board: JoinBoard;
-  /** Key texts without passphrase by path; undefined: the user has none to give. */
+  /** Decrypted private keys by path. The value is undefined if the user gave no valid passphrase. */
   readonly #unlocked = new Map<string, string | undefined>();
   readonly #turns = new OneByOne();
 
@@ -22,7 +23,10 @@ export class JoinQuestions {
     this.#board = board;
   }
 
-  /** A request that may do better, or undefined when there is no terminal, no question that helps, or no answer. */
+  /**
+   * Returns the request to retry with, or undefined if there is no terminal, no prompt can fix the error, or the user
+   * gives no answer.
+   */
   async mend(request: JoinRequest, lockedKeys: readonly LockedKey[], error: unknown): Promise<JoinRequest | undefined> {
     if (!(error instanceof DavitError) || !this.#context.canAsk) return undefined;
     const kinds = new Set([error, ...error.details].map(({ kind }) => kind));
@@ -35,7 +39,7 @@ export class JoinQuestions {
     return undefined;
   }
 
-  /** One question at a time is on the terminal, and nothing else meanwhile. */
+  /** Runs one prompt at a time, and pauses progress output meanwhile. */
   inTurn<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
     return this.#turns.run(() => this.#board.hold(ask));
   }
@@ -52,7 +56,7 @@ export class JoinQuestions {
     return sudoPassword === undefined || sudoPassword === "" ? undefined : { ...request, sudoPassword };
   }
 
-  /** Adds the keys that the user can unlock; undefined when there is no further one. */
+  /** Adds the keys that the user unlocks to the request. Returns undefined if no key was added. */
   async #unlock(request: JoinRequest, lockedKeys: readonly LockedKey[]): Promise<JoinRequest | undefined> {
     const texts: string[] = [];
     for (const key of lockedKeys) {

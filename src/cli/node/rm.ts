@@ -1,4 +1,5 @@
-// davit node rm: takes davit away from a host and the node out of the cluster. Docker stays, volumes unless asked.
+// Defines `davit node rm`, which removes a node from the cluster and uninstalls davit from its host. Docker stays
+// installed. Volumes are deleted only with --volumes.
 
 import { buildCommand } from "@stricli/core";
 import { listIfKnown } from "../../client/client.ts";
@@ -37,7 +38,7 @@ async function remove(this: CliContext, { yes, ...options }: Flags, ref: string)
   const interrupted = new AbortController();
   const release = this.onInterrupt(() => interrupted.abort());
   try {
-    // a host that is off takes its time not to answer
+    // Print progress, because the connection to a host that is off takes a while to time out.
     await client.removeNode(
       id,
       options,
@@ -53,7 +54,7 @@ async function remove(this: CliContext, { yes, ...options }: Flags, ref: string)
   say(this, `removed ${name}`);
 }
 
-/** Says what becomes of the node's data, and asks. */
+/** Explains what happens to the node's data, and asks for confirmation. */
 async function isAgreed(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
   const bound = await boundVolumes(context, node);
   if (bound.length > 0) {

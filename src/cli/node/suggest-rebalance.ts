@@ -1,9 +1,12 @@
-// A node that is new or back gets no tasks by itself: whoever brought it is told when tasks would run better there.
+// Suggests `davit rebalance` after a node is added or activated, because running tasks do not move to it automatically.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, note } from "../context.ts";
 
-/** Suggests `davit rebalance` if it would move something. Changes nothing, and fails in silence: the command before it has succeeded. */
+/**
+ * Prints the suggestion if a dry run would move tasks. Ignores API errors, because the calling command has already
+ * succeeded.
+ */
 export async function suggestRebalance(context: CliContext): Promise<void> {
   try {
     const client = await context.client();

@@ -1,4 +1,4 @@
-// davit node: the short verbs. `add`, `check`, `drain` and `rm` have files of their own.
+// Defines the short `davit node` commands. `add`, `check`, `drain` and `rm` have their own files.
 
 import { buildCommand } from "@stricli/core";
 import { listIfKnown } from "../../client/client.ts";
@@ -19,7 +19,7 @@ import { nodeDrain } from "./drain.ts";
 import { nodeRm } from "./rm.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 
-/** What `node pause` and `node activate` have in common: the parameters, and the change itself. */
+/** The NODE argument that most of these commands take. */
 const NODE_REF = oneRef("NODE", "name, ID or start of the ID", nodeNames);
 
 async function setAvailability(context: CliContext, ref: string, availability: Availability): Promise<NodeView> {
@@ -36,7 +36,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const nodes = await client("GET /v1/nodes");
     if (json) return sayJson(this, nodes);
     const joining = await listIfKnown(client("GET /v1/joins"));
-    // a host gets its record as a node shortly before its join ends
+    // A host gets its node record shortly before its join ends, so avoid listing it twice.
     const hosts = joining.filter(({ address }) => !nodes.some((node) => node.address === address));
     if (nodes.length + hosts.length === 0) say(this, "there are no nodes yet; add one with davit node add user@host");
     else {
@@ -50,7 +50,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   },
 });
 
-/** What a user has to know of a removed node; empty if its host is clean. */
+/** Formats a notice about a removed node. Returns "" if its host has been cleaned up. */
 export function renderRemoved({ name, address, state, message }: RemovedNodeView): string {
   const why = message === "" ? "" : ` (${message})`;
   if (state === "cleaning")
@@ -60,7 +60,7 @@ export function renderRemoved({ name, address, state, message }: RemovedNodeView
   return "";
 }
 
-/** Nodes, and hosts that are about to become nodes. */
+/** Renders the table of nodes and of hosts that are still joining. */
 export function renderNodes(
   nodes: readonly (NodeView | JoiningHostView)[],
   coordinator: Pick<VersionView, "version" | "protocol">,
@@ -105,7 +105,10 @@ function rowOfJoining({ name = "-", address, startedAt, steps }: JoiningHostView
   return [name, address, state, "-", "-", "-", "-", "-", "", message];
 }
 
-/** Versions differ while a cluster is upgraded; what the node's own message says of it comes first. */
+/**
+ * Describes a version difference between agent and coordinator, as during an upgrade. Returns "" if there is none, or
+ * if the node's own message already reports it.
+ */
 function otherVersion(
   { agentVersion, protocol = 1, needsUpgrade }: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
@@ -124,7 +127,7 @@ function stateOf(node: NodeView, nowMs: number): string {
   return node.presence + (node.unseenSince === undefined ? "" : ` (${ago(node.unseenSince, nowMs)})`);
 }
 
-/** A key is JSON in a text: a person reads its fields more easily. */
+/** Parses a JSON string, such as the agent's key, so that it is printed as fields. Returns other text unchanged. */
 function readable(jsonText: string): unknown {
   try {
     return JSON.parse(jsonText);
@@ -135,7 +138,7 @@ function readable(jsonText: string): unknown {
 
 type InspectFlags = { readonly agent: boolean; readonly json: boolean };
 
-/** davit node inspect: one node as JSON; with --agent what its agent holds and sees too. */
+/** davit node inspect: prints one node as JSON. With --agent it includes the state that the node's agent reports. */
 const nodeInspect = buildCommand<InspectFlags, [string], CliContext>({
   docs: { brief: "show one node as JSON" },
   parameters: {
@@ -167,7 +170,7 @@ const nodeLabel = buildCommand<Record<never, never>, string[], CliContext>({
   },
 });
 
-/** davit node pause: the node keeps its tasks and gets no new ones. */
+/** davit node pause: stops placing new tasks on a node. Running tasks stay. */
 const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "place no new tasks on a node; those it has stay" },
   parameters: { positional: NODE_REF, flags: {} },
@@ -177,7 +180,7 @@ const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
   },
 });
 
-/** davit node activate: the node gets tasks again, after pause, drain or confirm-dead. */
+/** davit node activate: allows new tasks on a node again, after pause, drain or confirm-dead. */
 const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "allow new tasks on a node again, after pause, drain or confirm-dead" },
   parameters: { positional: NODE_REF, flags: {} },
@@ -246,7 +249,10 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   },
 });
 
-/** "gpu=2" to counts, "gpu=GPU-1,GPU-2" to ids, and "gpu-" to null, for those to take away. */
+/**
+ * Parses generic resources: "gpu=2" is a count, "gpu=GPU-1,GPU-2" is a list of IDs, and "gpu-" becomes null, which
+ * removes the resource.
+ */
 function parseGeneric(texts: readonly string[]): NonNullable<NodePatch["generic"]> {
   const changes: Record<string, number | readonly string[] | null> = {};
   for (const text of texts) {
@@ -271,7 +277,10 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
   return { host, port: port ?? 22 };
 }
 
-/** davit node confirm-dead: somebody has looked, and the host is off. Its tasks are replaced at once, and it does not count as silent. */
+/**
+ * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and it no longer
+ * counts as a silent node.
+ */
 const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "confirm that an unreachable node is off, so that its tasks start on other nodes now" },
   parameters: { positional: NODE_REF, flags: {} },

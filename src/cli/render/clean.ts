@@ -1,7 +1,9 @@
-// Removes escape sequences from texts of users, containers and hosts before they reach a terminal. Such sequences could move the cursor, erase lines
-// or change the window's title. Pure.
+// Strips escape sequences from text that comes from users, containers and hosts before it reaches a terminal. Such
+// sequences could move the cursor, erase lines or change the window title. Pure.
 
-/** Starts and ends of davit's own colours (color.ts); the second part of what a text is split into. */
+/**
+ * Matches davit's own colour codes (color.ts). Because of the capture group, `split` returns them at the odd indexes.
+ */
 // eslint-disable-next-line no-control-regex -- the escape character is what is looked for
 const OWN_COLORS = /(\u001b\[(?:3[1-3]|39|90)m)/;
 const CONTROL = /[^\P{Cc}\n\t]/gu;
@@ -11,7 +13,7 @@ export function clean(text: string): string {
   return Bun.stripANSI(text).replaceAll(CONTROL, "");
 }
 
-/** The same, but keeps davit's own colours if `hasColor` is set. */
+/** Like `sanitize`, but keeps davit's own colour codes if `hasColor` is set. */
 export function cleanBut(text: string, hasColor: boolean): string {
   if (!hasColor) return clean(text);
   return text
@@ -20,12 +22,12 @@ export function cleanBut(text: string, hasColor: boolean): string {
     .join("");
 }
 
-/** Puts a text on one line, so that it cannot look like another row or event. */
+/** Joins a text into one line, so that it cannot pose as another row or event. */
 export function onOneLine(text: string): string {
   return text.replaceAll(/\s*[\r\n]+\s*/g, " ");
 }
 
-/** JSON that is safe for a terminal: it escapes control characters that JSON itself allows in strings. */
+/** Returns JSON that is safe for a terminal: it also escapes the control characters that JSON allows in strings. */
 export function jsonText(value: unknown, indent?: number): string {
   return JSON.stringify(value, undefined, indent).replaceAll(
     /[\u007f-\u009f]/g,

@@ -1,4 +1,4 @@
-// Colours by meaning, such as good or bad. Pure.
+// Colours terminal text by its meaning, such as good or bad. Pure.
 
 import { styleText } from "node:util";
 
@@ -7,12 +7,12 @@ export type Paint = (tone: Tone, text: string) => string;
 
 const COLORS = { good: "green", bad: "red", busy: "yellow", quiet: "gray" } as const;
 
-/** Returns the text unchanged. */
+/** A `Paint` that returns the text unchanged. */
 export function plain(_tone: Tone, text: string): string {
   return text;
 }
 
-/** Returns a function that colours texts, or one that does not. */
+/** Returns a function that colours text, or leaves it unchanged if `hasColor` is false. */
 export function paintFor(hasColor: boolean): Paint {
   return hasColor ? (tone, text) => styleText(COLORS[tone], text, { validateStream: false }) : plain;
 }

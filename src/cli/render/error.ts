@@ -1,9 +1,9 @@
-// Formats errors as text (what failed and why, more problems on their own lines, and a hint) and as JSON. Pure.
+// Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
 import { DavitError, type ErrorDetail, reasonOf, withHint } from "../../core/model/errors.ts";
 import { clean, jsonText } from "./clean.ts";
 
-/** The text for standard error, without the last line break. */
+/** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean): string {
   const lines = [`davit: ${clean(reasonOf(error))}`];
   if (error instanceof DavitError) {
@@ -16,7 +16,7 @@ export function renderError(error: unknown, withStack: boolean): string {
   return lines.join("\n");
 }
 
-/** Whether the message and the hint contain a single problem already. */
+/** Returns true if the error has a single detail that only repeats its message and hint. */
 function isSaid({ message, wayOut, details }: DavitError): boolean {
   const [only, ...more] = details;
   if (only === undefined || more.length > 0 || only.at !== undefined) return false;
@@ -30,7 +30,7 @@ function renderDetail({ at, where, message, wayOut }: ErrorDetail): string {
   return `  - ${text.replaceAll("\n", "\n    ")}`;
 }
 
-/** What `--json` prints on standard error: code, message, hint and details. */
+/** Returns the JSON that `--json` prints on standard error: code, message, hint and details. */
 export function renderErrorAsJson(error: unknown): string {
   const data =
     error instanceof DavitError

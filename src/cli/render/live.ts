@@ -1,4 +1,4 @@
-// Lines at the bottom of a terminal that are updated in place. Other output appears above them.
+// Shows lines at the bottom of a terminal and updates them in place. Other output appears above them.
 
 import { cleanBut } from "./clean.ts";
 import { cut } from "./table.ts";
@@ -18,13 +18,13 @@ export class LiveLines {
     this.#input = input;
   }
 
-  /** Replaces the lines. If they do not fit into the terminal, the last one says how many are missing. */
+  /** Replaces the live lines. If they do not fit in the terminal, the last line shows how many are omitted. */
   show(lines: readonly string[]): void {
     this.#lines = lines;
     this.#draw("");
   }
 
-  /** Prints a permanent line above the live ones, and can update these at the same time. */
+  /** Prints a permanent line above the live lines, and optionally replaces the live lines too. */
   print(line: string, lines: readonly string[] = this.#lines): void {
     this.#lines = lines;
     this.#draw(`${line}\n`);

@@ -1,4 +1,5 @@
-// Shows the progress of services while a command waits: updated in place in a terminal, one line per change elsewhere.
+// Shows the progress of services while a command waits. On a terminal the lines are updated in place; otherwise one
+// line is printed per change.
 
 import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -51,7 +52,10 @@ export class ProgressPrinter {
   }
 }
 
-/** Fits the lines into the terminal: shows all tasks, or only those that are changing or have a problem, or only services. Pure. */
+/**
+ * Returns the most detailed view that fits in `maxLines`: all tasks, only tasks that are changing or have a problem, or
+ * only services. Pure.
+ */
 export function progressLines(progress: readonly ProgressView[], room: number, paint: Paint): readonly string[] {
   const full = progress.flatMap((service) => [summaryOf(service, paint), ...service.tasks.map(lineOf(paint))]);
   if (full.length <= room) return full;
@@ -82,7 +86,7 @@ function summaryOf(service: ProgressView, paint: Paint): string {
   return `${service.service}: ${paint(toneOfService(service), STATES[service.state] ?? service.state.replaceAll("_", " "))}${counted}${message}`;
 }
 
-/** Other words for some states of the API. */
+/** Display names for some service states of the API. */
 const STATES: Readonly<Partial<Record<ProgressView["state"], string>>> = {
   unplaceable: "waiting for a node",
   watching: "monitoring",

@@ -1,4 +1,4 @@
-// Prints the problems of the cluster and the table of controllers. Pure.
+// Formats the cluster's problems and the table of controllers for `davit status`. Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem, StatusView } from "../../contract/status.ts";

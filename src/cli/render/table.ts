@@ -1,8 +1,8 @@
-// Formats tables: columns are as wide as their widest cell, with two spaces between them. Pure.
+// Formats tables. Each column is as wide as its widest cell, with two spaces between columns. Pure.
 
 import { onOneLine } from "./clean.ts";
 
-/** The first row is the heading. There are no trailing spaces. */
+/** Renders the heading and the rows, without trailing spaces. */
 export function renderTable(heading: readonly string[], rows: readonly (readonly string[])[]): string {
   const all = [heading, ...rows.map((row) => row.map(onOneLine))];
   const widths = heading.map((_, column) => Math.max(...all.map((row) => Bun.stringWidth(row[column] ?? ""))));
@@ -16,7 +16,10 @@ function renderRow(row: readonly string[], widths: readonly number[]): string {
     .trimEnd();
 }
 
-/** Shortens a text to a number of columns, with an ellipsis. Ends open colours, and replaces line breaks with spaces. */
+/**
+ * Truncates a text to a number of columns, with an ellipsis. Closes open colour codes, and replaces line breaks with
+ * spaces.
+ */
 export function cut(text: string, columns: number): string {
   const line = onOneLine(text);
   return Bun.stringWidth(line) <= columns ? line : Bun.sliceAnsi(line, 0, Math.max(1, columns), "…");

@@ -1,4 +1,4 @@
-// The table of tasks for all `ps` commands.
+// Renders the table of tasks for all `ps` commands.
 
 import type { TaskView } from "../../contract/tasks.ts";
 import { type CliContext, say } from "../context.ts";
@@ -33,7 +33,10 @@ function portOf({ hostIp, published, target, protocol }: TaskView["hostPorts"][n
   return `${hostIp === undefined ? "" : `${hostIp}:`}${published}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
-/** "running (healthy)", "failed, attempt 3", or "running?" while its node is not connected. */
+/**
+ * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "running?" while its node is
+ * disconnected.
+ */
 export function stateOf(task: TaskView): string {
   const health =
     task.state !== "running" || task.healthy === undefined ? "" : task.healthy ? " (healthy)" : " (unhealthy)";
@@ -41,7 +44,7 @@ export function stateOf(task: TaskView): string {
   return `${task.state}${task.unseenSince === undefined ? "" : "?"}${health}${attempt}`;
 }
 
-/** The colour for a task: healthy, changing, ended, or in trouble. */
+/** Returns the colour for a task: good if healthy, busy if changing, quiet if ended, bad if failed or unhealthy. */
 export function toneOf(task: TaskView): Tone {
   if (task.state === "failed" || task.state === "rejected" || task.healthy === false) return "bad";
   if (task.unseenSince !== undefined) return "busy";

@@ -1,8 +1,8 @@
-// Formats sizes and times for people. Pure.
+// Formats durations, sizes, IDs and image names for display. Pure.
 
 import { shortReference } from "../../core/model/image.ts";
 
-/** The time since an ISO time, such as "3 s", "5 min", "2 h" or "4 d". */
+/** Formats the time since an ISO timestamp, such as "3 s", "5 min", "2 h" or "4 d". */
 export function ago(iso: string, nowMs: number): string {
   return duration(Math.max(0, nowMs - Date.parse(iso)));
 }
@@ -31,7 +31,7 @@ export function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-/** An image without its digest, which is too long for tables. */
+/** Returns an image reference without its digest, which is too long for tables. */
 export function shortImage(image: string): string {
   return shortReference(image).replace(/@sha256:[0-9a-f]{64}$/, "");
 }

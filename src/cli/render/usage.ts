@@ -1,4 +1,4 @@
-// The tables of davit top. Pure.
+// Renders the resource usage tables of `davit top`. Pure.
 
 import type { Figures, UsageView } from "../../contract/usage.ts";
 import { renderTable } from "./table.ts";
@@ -7,9 +7,9 @@ import { bytes } from "./units.ts";
 export const USAGE_ORDERS = ["cpu", "memory", "network", "name"] as const;
 export type UsageLayout = { readonly sort: (typeof USAGE_ORDERS)[number]; readonly tasks: boolean };
 
-/** The largest comes first; equal ones stay in the order of their names. */
+/** The value to sort by for each --sort order. Rows are sorted in descending order, and ties stay sorted by name. */
 const WEIGHTS: Readonly<Record<UsageLayout["sort"], (figures: Figures) => number>> = {
-  // as it is shown, so that idle rows keep their places
+  // Rounded as displayed, so that idle rows do not change places.
   cpu: ({ cpuCores = 0 }) => Math.round(cpuCores * 100),
   memory: ({ memoryBytes = 0 }) => memoryBytes,
   network: ({ receivedBytesPerSecond = 0, sentBytesPerSecond = 0 }) => receivedBytesPerSecond + sentBytesPerSecond,

@@ -1,4 +1,5 @@
-// davit service exec SERVICE|TASK COMMAND…: runs a command in a container, with a terminal if requested, and exits with its exit code.
+// Defines `davit service exec SERVICE|TASK COMMAND…`, which runs a command in a container, with a terminal if
+// requested, and exits with the command's exit code.
 
 import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "../../client/exec.ts";
@@ -63,7 +64,7 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
   }
 }
 
-/** Connects the terminal to the command's streams. The result disconnects it. */
+/** Attaches the terminal to the command's streams. Returns a function that detaches it. */
 function connect(
   { terminal }: CliContext,
   stream: ExecStream,
@@ -90,7 +91,7 @@ function connect(
   };
 }
 
-/** The first running task of a service, or the task of that name. Throws `not_found` or `unavailable`. */
+/** Returns the first running task of the service `ref`, or else the task `ref`. Throws `not_found` or `unavailable`. */
 async function runningTask(client: DavitClient, ref: string): Promise<TaskView> {
   const tasks = await client("GET /v1/services/{ref}/tasks", { ref }).catch(async (error: unknown) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;

@@ -1,5 +1,6 @@
-// davit service logs: the logs of all tasks of a service, or of one task. If a node cannot be reached, its name is printed, and the other lines are
-// still shown. Output of containers is shown unchanged, with colours and escape sequences, as in `docker logs`. Everything else is cleaned.
+// Defines `davit service logs`, which shows the logs of all tasks of a service, or of one task. If a node is
+// unreachable, its name is printed and the other lines are still shown. Container output is passed through with its
+// colours and escape sequences, as in `docker logs`; all other text is sanitised.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
@@ -57,10 +58,12 @@ async function showLogs(this: CliContext, flags: LogFlags, ref: string): Promise
 
 type Open = (client: DavitClient, query: LogQuery, signal: AbortSignal) => Promise<AsyncIterable<LogMessage>>;
 
-/** The source of the lines: a container's output, or requests that the proxy logged, which may contain anything. */
+/**
+ * The origin of the log lines: a container's output, or the proxy's access log, which contains untrusted request data.
+ */
 type Writer = "container" | "proxy";
 
-/** Prints lines until the end or Ctrl-C. */
+/** Prints log lines until the stream ends or the user presses Ctrl-C. */
 export async function printLogs(
   context: CliContext,
   flags: LogFlags,
@@ -84,7 +87,7 @@ export async function printLogs(
   }
 }
 
-/** Finds a service with that name, otherwise a task. */
+/** Opens the log stream of the service `ref`, or else of the task `ref`. */
 async function open(
   client: DavitClient,
   ref: string,
@@ -121,7 +124,10 @@ function parseCount(text: string): number {
   return Number(text);
 }
 
-/** Parses an ISO time, or "10m" for 10 minutes ago. Throws `invalid_input`. */
+/**
+ * Converts an ISO timestamp, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. Throws
+ * `invalid_input`.
+ */
 function sinceOf(text: string, nowMs: number): string {
   const agoMs = durationMs(text);
   const atMs = agoMs === undefined ? Date.parse(text) : nowMs - agoMs;

@@ -1,4 +1,4 @@
-// davit service: all its commands except `logs` and `exec`.
+// Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
 
 import { buildCommand } from "@stricli/core";
 import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "../../contract/services.ts";
@@ -60,7 +60,7 @@ function portOf({ published: { from, to }, target, protocol }: ServiceView["port
   return `${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
-/** davit service ps SERVICE…: its tasks, with --all also ended ones. */
+/** davit service ps SERVICE…: lists the tasks of services. With --all it includes ended tasks. */
 const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }, string[], CliContext>({
   docs: { brief: "list the tasks of services" },
   parameters: {
@@ -75,7 +75,7 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
   },
 });
 
-/** davit service inspect SERVICE: everything about it as JSON. */
+/** davit service inspect SERVICE: prints the service's full details as JSON. */
 const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show a service as JSON, with its specification, versions and tasks" },
   parameters: {
@@ -133,7 +133,10 @@ type UpdateFlags = WaitFlags & {
   readonly envRm?: readonly string[];
 };
 
-/** davit service update: changes one service without its Compose file. The next deployment of the file reverts the change, and its plan says so. */
+/**
+ * davit service update: changes one service without its Compose file. The next deployment of the file reverts the
+ * change, and shows that in its plan.
+ */
 const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   docs: { brief: "change a service's image or environment, or replace its tasks" },
   parameters: {
@@ -214,7 +217,7 @@ function parseVersion(text: string): number {
   return Number(text);
 }
 
-/** davit service restart SERVICE: replaces all tasks by new ones of the same version, following the update policy. */
+/** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
 const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   docs: { brief: "replace a service's tasks one after the other, following its update_config" },
   parameters: { positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames), flags: WAIT_FLAGS },
@@ -253,7 +256,7 @@ function renderExplained({ summary, waiting, nodes }: ServiceExplainView): strin
     return `${tasks.length} ${tasks.length === 1 ? "task waits" : "tasks wait"}: ${reason} (${names})`;
   });
   const [first] = waiting;
-  // the summary is about one task, so a reason that all tasks share replaces it
+  // The summary describes only one task, so a reason that all waiting tasks share replaces it.
   const isShared = waiting.length === 1 && first !== undefined && summary.endsWith(first.reason);
   const lines = isShared
     ? first.tasks.length > 1

@@ -1,16 +1,20 @@
-// Errors of the coordinator about a stack, with the lines of the Compose files that they are about: it sees the specification only. Pure.
+// Adds Compose file locations to the coordinator's errors about a stack. The coordinator cannot do this, because it
+// receives only the stack's specification. Pure.
 
 import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 
-/** The error of a deployment. Unchanged if it is about nothing that is in the files. */
+/**
+ * Adds file locations to the details of a deploy error. Returns the error unchanged if no detail refers to an entry in
+ * the files.
+ */
 export function atLines(error: unknown, stack: string, merged: MapNode): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, wayOut } = error;
   const details = error.details.map((detail) => placed(detail, stack, merged));
   if (details.every(({ at }) => at === undefined)) return error;
   const [only, ...more] = details;
-  // the hint of a single problem is the error's own
+  // A single problem has the same hint as the error, so do not print it twice.
   const shown = only !== undefined && more.length === 0 ? [withoutHint(only)] : details;
   const message = `cannot deploy ${stack}: ${details.length} ${details.length === 1 ? "problem" : "problems"}`;
   return new DavitError(code, message, {
@@ -25,14 +29,17 @@ function withoutHint({ wayOut: _wayOut, ...detail }: ErrorDetail): ErrorDetail {
   return detail;
 }
 
-/** What the coordinator may call an entry of a section. */
+/** Returns the names that the coordinator may use for an entry of a Compose section. */
 function namesOf(section: string, key: string, node: ComposeNode, stack: string): readonly string[] {
   if (section === "services") return [`${stack}_${key}`];
   const own = node.kind === "map" ? get(node, "name") : undefined;
   return [`${stack}_${key}`, key, ...(own?.kind === "scalar" ? [own.text] : [])].map((name) => `${section}.${name}`);
 }
 
-/** `where` is the full name of a service, or "volumes.", "networks." or "secrets." with a name. */
+/**
+ * Adds the file location to one detail. Its `where` is a full service name, or a name prefixed with "volumes.",
+ * "networks." or "secrets.".
+ */
 function placed(detail: ErrorDetail, stack: string, merged: MapNode): ErrorDetail {
   const { where } = detail;
   if (where === undefined || detail.at !== undefined) return detail;

@@ -1,5 +1,5 @@
-// davit deploy --build: builds images with this machine's docker command, and sends them to the cluster or pushes them to their registry. If an image
-// cannot be built or sent, nothing is deployed.
+// Implements `davit deploy --build`: builds images with this machine's docker command, and uploads them to the cluster
+// or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
 import { spawn } from "node:child_process";
 import { listIfKnown } from "../../client/client.ts";
@@ -13,16 +13,24 @@ import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
 
 type Built = {
-  /** What the services' specifications call the image. */
+  /** The image reference to use in the services' specifications. */
   readonly image: string;
-  /** The digests of what was pushed to registries, by normalized name; undefined if docker printed none. */
+  /**
+   * The digests of the images pushed to registries, by normalized name. A digest is undefined if docker printed none.
+   */
   readonly digests?: ReadonlyMap<string, string | undefined>;
 };
 
-/** BuildKit's default attestations contain the time of the build, so each build of the same sources would get another digest. */
+/**
+ * Disables BuildKit's default attestations. They contain the build time, so each build of the same sources would get a
+ * different digest.
+ */
 const REPRODUCIBLE = { BUILDX_NO_DEFAULT_ATTESTATIONS: "1" } as const;
 
-/** The stack with exactly the images that were built. Without `build` it only says which images are used instead. */
+/**
+ * Builds the images, and returns the stack with references to exactly those builds. Without --build it builds nothing,
+ * and reports which existing images are used.
+ */
 export async function buildImages(
   context: CliContext,
   stack: StackSpec,
@@ -46,7 +54,7 @@ export async function buildImages(
     images.set(spec.image, image);
     for (const [name, digest] of digests ?? []) pushed.set(name, digest);
   }
-  // the coordinator resolves the names of stored images
+  // Images stored in the cluster need no digest here, because the coordinator resolves their names.
   const inRegistries = new Set(
     builds
       .flatMap(registryNames)
@@ -72,7 +80,10 @@ function registryNames({ image, tags }: BuildSpec): readonly string[] {
   return [image, ...tags].filter(namesRegistry);
 }
 
-/** "team/app" is on Docker Hub. Nobody can push a name without a slash anywhere. */
+/**
+ * Returns true if the name refers to a registry. "team/app" is on Docker Hub; a name without a slash cannot be pushed
+ * anywhere.
+ */
 function namesRegistry(image: string): boolean {
   return image.includes("/") && !isClusterImage(image);
 }
@@ -123,7 +134,8 @@ async function build(
     return { image };
   }
   const { clusterPlatforms, describePushed, nodePlatforms, pushLocalImage } = await import("../image/push.ts");
-  // on a laptop of another architecture, the default would not run on any node
+  // Build for the nodes' platform if they all have the same one. On a laptop with another architecture, docker's
+  // default would run on no node.
   const [platform, ...others] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
   const forNodes = platform === undefined || others.length > 0 ? {} : { platform };
   note(context, `${service}: building ${image}`);
@@ -135,7 +147,7 @@ async function build(
   return { image: pushed?.reference ?? image, digests };
 }
 
-/** Resolves with the digest. Other programs that are installed as `docker` may print none. */
+/** Pushes an image and returns its digest. Other programs installed as `docker` may print no digest. */
 async function pushToRegistry(context: CliContext, service: string, name: string): Promise<string | undefined> {
   note(context, `${service}: pushing ${name}`);
   const digest = parsePushedDigest(await docker(context, "push", service, ["push", name]));
@@ -147,7 +159,7 @@ async function pushToRegistry(context: CliContext, service: string, name: string
   return digest;
 }
 
-/** The arguments for `docker`. An inline Dockerfile is passed on standard input. Pure. */
+/** Returns the arguments for `docker build`. An inline Dockerfile is passed on standard input. Pure. */
 export function renderBuildArguments(spec: BuildSpec): readonly string[] {
   const { image, tags, dockerfile, dockerfileInline, args, labels, extraHosts, cacheFrom } = spec;
   const file = dockerfileInline === undefined ? dockerfilePath(spec.context, dockerfile) : "-";
@@ -177,7 +189,10 @@ function dockerfilePath(context: string, dockerfile: string | undefined): string
   return `${context}/${dockerfile}`;
 }
 
-/** Runs docker with its output on standard error, because standard output is for the plan. Resolves with the standard output of a push. Rejects with `engine_failed` unless it exits with 0. */
+/**
+ * Runs docker and sends its output to standard error, because standard output is reserved for the plan. For a push,
+ * resolves with docker's standard output. Rejects with `engine_failed` unless docker exits with 0.
+ */
 function docker(
   context: CliContext,
   what: "build" | "push",
@@ -213,7 +228,7 @@ function docker(
           "see its output above",
         );
     });
-    // if docker exits before it reads everything, its exit code says why
+    // Ignore write errors: if docker exits before reading all input, its exit code reports the failure.
     child.stdin?.on("error", () => {});
     child.stdin?.end(input);
   });

@@ -1,9 +1,10 @@
-// A coordinator refuses fields that it does not know. So a Compose file that it has always accepted is sent to it as it always was.
+// Removes fields from a stack that an older coordinator does not support. A coordinator rejects unknown fields, so
+// without this a newer CLI could not deploy a Compose file that worked before.
 
 import type { DavitClient } from "../../client/types.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 
-/** The first protocol version whose tasks wait for the ports of `expose`. */
+/** The first protocol version in which tasks wait for the ports listed in `expose`. */
 const EXPOSED = 4;
 
 export async function asCoordinatorKnows(client: DavitClient, stack: StackSpec): Promise<StackSpec> {

@@ -1,18 +1,19 @@
-// Adds digests to the images that davit deploy --build pushes to a registry. A tag alone does not change with the code, so the deployment would
-// replace no task, and each node would run whatever it pulled first. Pure.
+// Finds the digests for images that `davit deploy --build` pushes to a registry. A tag stays the same when the code
+// changes, so without a digest the deployment would replace no task, and each node would keep the image it pulled
+// first. Pure.
 
 import { normalName, splitDigest } from "../../core/model/image.ts";
 
 type Deployed = { readonly name: string; readonly image: string };
 
-/** The digest in the output of `docker push`, whose last line is "TAG: digest: sha256:… size: 528". */
+/** Extracts the digest from the output of `docker push`, whose last line is "TAG: digest: sha256:… size: 528". */
 export function parsePushedDigest(output: string): string | undefined {
   return [...output.matchAll(/: digest: (sha256:[0-9a-f]{64}) size: /g)].at(-1)?.[1];
 }
 
 /**
- * The digest that `service` keeps when `image` is not built again. A service that has this tag stays as it is, with or without a digest. Any
- * other gets the digest of a service that has the tag.
+ * Returns the digest that `service` uses when `image` is not rebuilt. A service that already uses this tag keeps its
+ * reference, with or without a digest. Any other service gets the digest of one that uses the tag.
  */
 export function deployedDigest(deployed: readonly Deployed[], service: string, image: string): string | undefined {
   const users = deployed

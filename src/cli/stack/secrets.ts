@@ -1,5 +1,5 @@
-// The values of a stack's secrets at the moment of its deployment. Some are known from the files; others are the output of a program on this machine:
-// a password manager, age or SOPS. Values go to the coordinator and nowhere else.
+// Reads the values of a stack's secrets at deploy time. Some are already known from the files; others are the output of
+// a program on this machine: a password manager, age or SOPS. The values are sent only to the coordinator.
 
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -12,7 +12,10 @@ import type { CliContext } from "../context.ts";
 
 type Program = { readonly argv: readonly string[]; readonly directory: string };
 
-/** Runs programs one after the other: each may ask for a passphrase. Throws `invalid_input` if one gives no value. */
+/**
+ * Runs the programs one at a time, because each may prompt for a passphrase. Throws `invalid_input` if one returns no
+ * valid value.
+ */
 export async function readSecrets(
   context: CliContext,
   sources: readonly SecretSource[],
@@ -40,7 +43,10 @@ async function valueOf(context: CliContext, source: SecretSource): Promise<Uint8
   }
 }
 
-/** age has no usual place for keys, so those of SOPS are used. Without any, age asks for a passphrase. */
+/**
+ * Returns the command that decrypts a file. age has no default key location, so the SOPS key file is used. Without
+ * keys, age prompts for a passphrase.
+ */
 function decryption({ env }: CliContext, { by, file }: Extract<SecretSource["from"], { kind: "encrypted" }>) {
   if (by === "sops") return ["sops", "--decrypt", file];
   const config = env["XDG_CONFIG_HOME"] ?? join(env["HOME"] ?? "/", ".config");
@@ -48,13 +54,16 @@ function decryption({ env }: CliContext, { by, file }: Extract<SecretSource["fro
   return ["age", "--decrypt", ...(existsSync(keys) ? ["--identity", keys] : []), file];
 }
 
-/** As a shell does with $(…): programs end their output with a line break that is no part of a password. */
+/**
+ * Strips trailing line breaks, as a shell does for $(…). Programs end their output with a line break that is not part
+ * of the password.
+ */
 function withoutLastBreaks(bytes: Uint8Array): Uint8Array {
   const end = bytes.findLastIndex((byte) => byte !== 0x0a && byte !== 0x0d);
   return bytes.subarray(0, end + 1);
 }
 
-/** Its errors go to the terminal as they are. */
+/** Runs a program and returns its standard output. Its standard error goes to the terminal unchanged. */
 function outputOf(context: CliContext, source: SecretSource, { argv, directory }: Program): Promise<Uint8Array> {
   const [program = "", ...words] = argv;
   return new Promise((resolve, reject) => {

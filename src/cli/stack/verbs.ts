@@ -1,4 +1,4 @@
-// davit deploy and davit stack.
+// Defines `davit deploy` and the `davit stack` commands.
 
 import { buildCommand } from "@stricli/core";
 import type { DeployView } from "../../contract/stacks.ts";
@@ -62,7 +62,7 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
   },
 });
 
-/** Shows the plan, applies it, and waits. */
+/** Deploys a stack, prints the plan, and waits for its services. */
 export async function deployStack(
   context: CliContext,
   { stack, merged }: { readonly stack: StackSpec; readonly merged: MapNode },
@@ -80,13 +80,16 @@ export async function deployStack(
   else say(context, renderPlan(plan));
   for (const warning of plan.warnings) note(context, `warning: ${warning}`);
   if (flags.dryRun) return;
-  // also wait until services that are no longer in the file are removed
+  // Also wait for the removal of services that are no longer in the file.
   const after = await client("GET /v1/services", { stack: stack.name });
   const services = new Map([...before, ...after].map((service) => [service.id, service]));
   await waitUnlessDetached(context, [...services.values()], flags);
 }
 
-/** Without an active service there is nothing to deploy: "nothing to change" would look like a success. */
+/**
+ * Handles a stack without active services, where "nothing to change" would look like a success. Throws if no service is
+ * deployed; otherwise warns that the deployed services are removed.
+ */
 async function checkActive(
   context: CliContext,
   { name }: StackSpec,
@@ -101,7 +104,7 @@ async function checkActive(
 
 const SIGNS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
 
-/** The plan of a deployment, one line per step. */
+/** Renders the plan of a deployment, one line per step. */
 function renderPlan(plan: DeployView): string {
   const lines = plan.steps.map(
     ({ kind, subject, description }) =>
@@ -134,7 +137,7 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   },
 });
 
-/** davit stack ps STACK: its tasks. */
+/** davit stack ps STACK: lists the stack's tasks. */
 const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, [string], CliContext>({
   docs: { brief: "list a stack's tasks" },
   parameters: {
@@ -152,7 +155,10 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
 
 type RmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean };
 
-/** davit stack rm STACK…: stops and removes its services, and waits until they are gone. Volumes are kept unless --volumes is given. */
+/**
+ * davit stack rm STACK…: stops and removes the stack's services, and waits until they are removed. Volumes are kept
+ * unless --volumes is given.
+ */
 const stackRm = buildCommand<RmFlags, string[], CliContext>({
   docs: { brief: "remove stacks; their volumes stay, unless you use --volumes" },
   parameters: {

@@ -1,5 +1,5 @@
-// Writes a backup file: readable for its owner only, and with its final name only when it is complete and checked. An existing file is not
-// overwritten without --force.
+// Verifies and writes backup files. A file is readable only by its owner, and gets its final name only when it is
+// complete and verified. An existing file is not overwritten without --force.
 
 import { createHash } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -8,15 +8,15 @@ import { type BackupManifest, checkBackup, MANIFEST_NAME } from "../../core/mode
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { UnpackedBackup } from "../../ports/restorer.ts";
 
-/** Errors of file systems without hard links. */
+/** Error codes of file systems that do not support hard links. */
 const NO_LINKS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
-/** Checks a backup and every file in it. Throws `invalid_input` if it is incomplete. */
+/** Verifies a backup and every file in it, and returns its manifest. Throws `invalid_input` if it is incomplete. */
 export async function readBackup(bytes: Uint8Array): Promise<BackupManifest> {
   return (await unpackBackup(bytes)).manifest;
 }
 
-/** Unpacks a backup in memory. Throws as `readBackup`. */
+/** Unpacks a backup in memory. Throws like `readBackup`. */
 export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
   const files = await new Bun.Archive(bytes).files().catch((cause: unknown) => {
     throw new DavitError(
@@ -36,7 +36,10 @@ export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
   return { manifest, files: contents };
 }
 
-/** Throws `already_exists`. Called before the backup is made, and again before the file gets its name. */
+/**
+ * Throws `already_exists` if the file exists. Called before the backup is created, and again before the file gets its
+ * final name.
+ */
 export function checkFree(path: string): void {
   if (existsSync(path))
     throw new DavitError("already_exists", `cannot write ${path}: the file exists`, {
@@ -44,7 +47,7 @@ export function checkFree(path: string): void {
     });
 }
 
-/** Writes a temporary file in the same directory, and renames it when it is on disk. */
+/** Writes a temporary file in the same directory, and renames it once it is synced to disk. */
 export function saveFile(path: string, bytes: Uint8Array, force: boolean): void {
   const unfinished = `${path}.${process.pid}.part`;
   try {
@@ -68,7 +71,10 @@ export function saveFile(path: string, bytes: Uint8Array, force: boolean): void 
   }
 }
 
-/** A hard link fails if the name exists. A rename would overwrite a file that somebody else has just written. */
+/**
+ * Gives the file its final name with a hard link, which fails if the name exists. A rename would overwrite a file that
+ * another process has just written.
+ */
 function nameNew(unfinished: string, path: string): void {
   try {
     linkSync(unfinished, path);

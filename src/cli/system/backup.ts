@@ -1,4 +1,5 @@
-// davit backup FILE: a consistent copy of the running coordinator's data, from which a new coordinator can start.
+// Defines `davit backup FILE`, which saves a consistent snapshot of the running coordinator's data. A new coordinator
+// can start from it.
 
 import { statSync } from "node:fs";
 import { resolve } from "node:path";

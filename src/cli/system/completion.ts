@@ -1,5 +1,5 @@
-// davit completion bash|zsh|fish: prints a completion script for the shell. At each Tab, it calls `davit __complete`, which knows the commands and
-// asks the coordinator for names of nodes, services and stacks.
+// Defines `davit completion bash|zsh|fish`, which prints a shell completion script. On each Tab the script calls `davit
+// __complete`, which completes commands and asks the coordinator for the names of nodes, services and stacks.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";

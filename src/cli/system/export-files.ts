@@ -1,5 +1,5 @@
-// Writes manifests to a directory, one file each. Files that do not come from an export are never overwritten. Files of an earlier export that are no
-// longer needed are reported and kept.
+// Writes Kubernetes manifests to a directory, one file each. Files that were not written by an export are never
+// overwritten. Files of an earlier export that are no longer needed are reported but not deleted.
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -45,7 +45,7 @@ function isOurs(path: string): boolean {
   try {
     return readFileSync(path, "utf8").startsWith(MARK);
   } catch {
-    // a directory, or not readable
+    // The path is a directory or is unreadable.
     return false;
   }
 }

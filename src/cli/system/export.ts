@@ -1,5 +1,5 @@
-// davit export --kubernetes: converts a stack to Kubernetes manifests, and lists every setting that cannot be converted. Needs no coordinator and no
-// cluster.
+// Defines `davit export --kubernetes`, which converts a stack to Kubernetes manifests and lists every setting that
+// cannot be converted. Needs no coordinator and no cluster.
 
 import { buildCommand } from "@stricli/core";
 import { parsePortRange } from "../../compose/spec/values.ts";
@@ -149,7 +149,7 @@ function optionsOf(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptio
   };
 }
 
-/** The service definitions of the Compose file, by full name of the service. */
+/** Applies `read` to each service definition in the Compose file. Returns the results by full service name. */
 function ofServices<Value>(
   { name, services }: StackSpec,
   merged: MapNode,
@@ -163,12 +163,12 @@ function ofServices<Value>(
   return Object.fromEntries(entries);
 }
 
-/** `expose` is not part of davit's specification, because davit does not need it. A Kubernetes Service does. */
+/** Reads the ports of `expose` from the Compose file, because a Kubernetes Service needs them. */
 function exposedOf(node: ComposeNode | undefined): readonly ExportedPort[] {
   return node?.kind === "list" ? node.items.flatMap((item) => (item.kind === "scalar" ? portsOf(item.text) : [])) : [];
 }
 
-/** "3000", "4000-4002/udp". */
+/** Parses an `expose` entry, such as "3000" or "4000-4002/udp". */
 function portsOf(written: string): readonly ExportedPort[] {
   const [range = "", protocol = "tcp"] = written.split("/");
   const ports = parsePortRange(range);

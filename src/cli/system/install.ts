@@ -1,4 +1,5 @@
-// davit install: installs the coordinator as a systemd service that starts at boot. Run it again to update the binary, the unit or its options.
+// Defines `davit install`, which installs the coordinator as a systemd service that starts at boot. Running it again
+// updates the binary, the unit or its options.
 
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, rmSync } from "node:fs";
@@ -22,7 +23,7 @@ import {
   wordsOf,
 } from "./unit.ts";
 
-/** Options of `davit up`, by their names here. */
+/** The options of `davit up` that `davit install` accepts, keyed by the name of the parsed flag. */
 const UP_OPTIONS = {
   dataDir: ["--data-dir", "DIR", "state, keys and socket (default: /var/lib/davit-coordinator)"],
   listen: ["--listen", "HOST:PORT", "address of the HTTP API, or off (default: 127.0.0.1:7373)"],
@@ -89,13 +90,14 @@ async function installUnit(this: CliContext, given: InstallFlags): Promise<void>
   const isNew = !existsSync(`${dataDir}/davit.db`);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   writeWhole(this, OPTIONS_FILE, options);
-  // write the options first: a unit of version 0.1.0 contains them itself, and is valid until it is replaced
+  // The options file is written before the unit: a unit of version 0.1.0 contains its own options, and stays valid
+  // until it is replaced.
   if (binary !== PACKAGED_BINARY) writeWhole(this, UNIT, renderUnit(binary));
   else if (unitBefore !== "") rmSync(UNIT);
   const socket = `${dataDir}/davit.sock`;
   try {
     systemctl("daemon-reload");
-    // the link that starts it at boot may point to the previous unit
+    // Re-enable, because the symlink that starts the service at boot may point to the previous unit.
     systemctl("reenable", UNIT_NAME);
     systemctl("restart", UNIT_NAME);
     await waitUntilReady(this, dataDir);
@@ -112,7 +114,9 @@ async function installUnit(this: CliContext, given: InstallFlags): Promise<void>
   say(this, describeRecoveryKey((await client("GET /v1/recovery")).key));
 }
 
-/** Returns to the previous unit if the package's binary does not start the coordinator, for example because it is older. */
+/**
+ * Restores the previous unit when the package's binary fails to start the coordinator, for example because it is older.
+ */
 function startAsBefore(context: CliContext, unit: string): void {
   writeWhole(context, UNIT, unit);
   systemctl("daemon-reload");
@@ -121,7 +125,9 @@ function startAsBefore(context: CliContext, unit: string): void {
   say(context, "the previous coordinator is running again");
 }
 
-/** The given options, and the previous values of the others. Paths become absolute, because the service runs in another directory. */
+/**
+ * Merges the new options into the current ones. Paths are made absolute, because the service runs in another directory.
+ */
 export function mergeFlags(before: UpFlags, given: InstallFlags, cwd: string): UpFlags {
   const flags: Record<string, string> = { ...before };
   for (const [name, [flag, placeholder]] of Object.entries(UP_OPTIONS)) {
@@ -132,7 +138,9 @@ export function mergeFlags(before: UpFlags, given: InstallFlags, cwd: string): U
   return flags;
 }
 
-/** Lets the coordinator check its options first. With wrong ones, systemd would restart it again and again. */
+/**
+ * Validates the options with `davit up --check`. With invalid options, systemd would restart the coordinator in a loop.
+ */
 function checkFlags(flags: UpFlags): void {
   const checked = spawnSync(process.execPath, ["up", ...wordsOf(flags), "--check"], { encoding: "utf8" });
   if (checked.status === 0) return;

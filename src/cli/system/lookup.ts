@@ -1,4 +1,4 @@
-// davit lookup SERVICE: the address of a service, and which of its tasks get new connections.
+// Defines `davit lookup SERVICE`, which shows the address of a service and which of its tasks receive new connections.
 
 import { buildCommand } from "@stricli/core";
 import type { EndpointsView } from "../../contract/services.ts";

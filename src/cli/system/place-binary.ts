@@ -1,4 +1,5 @@
-// Installs the coordinator's binary on this machine, with the binaries beside it that are for nodes with other processors.
+// Installs the coordinator's binary on this machine, together with the binaries next to it for nodes with other CPU
+// architectures.
 
 import {
   chmodSync,
@@ -18,11 +19,11 @@ import { type CliContext, say } from "../context.ts";
 import { PACKAGED_BINARY } from "./unit.ts";
 
 const USUAL = "/usr/local/bin/davit";
-/** Used if the default path is a link, because then another installer, mostly npm, owns it. */
+/** Used if the default path is a symlink, which means that another installer, usually npm, owns it. */
 const OTHER = "/usr/local/lib/davit/davit";
 const AGENT = /^davit-linux-(x64|arm64)$/;
 
-/** The path of the binary that the service starts. */
+/** Installs the running binary, and returns the path that the service must start. */
 export function placeBinary(context: CliContext): string {
   const own = process.execPath;
   if (own === PACKAGED_BINARY) return own;
@@ -42,7 +43,7 @@ export function placeBinary(context: CliContext): string {
   return path;
 }
 
-/** The previous binary stays beside it, for `davit upgrade --back`. */
+/** Copies one binary atomically. The previous binary is kept next to it, for `davit upgrade --back`. */
 function bring(context: CliContext, from: string, to: string): void {
   if (from === to || hasSameContent(from, to)) return say(context, `${to} is up to date`);
   mkdirSync(dirname(to), { recursive: true });
@@ -60,7 +61,10 @@ function hasSameContent(path: string, other: string): boolean {
   return existsSync(other) && readFileSync(path).equals(readFileSync(other));
 }
 
-/** Removes the binary of an earlier `davit install`, which would come before the package's in PATH. `unit` is the unit that started it. */
+/**
+ * Removes the binaries of an earlier `davit install`, which would shadow the package's binary in PATH. `unit` is the
+ * text of the unit that started them.
+ */
 export function removeInstalled(context: CliContext, unit: string): void {
   const path = [USUAL, OTHER].find((place) => unit.includes(`ExecStart=${place} `));
   if (path === undefined) return;

@@ -1,4 +1,5 @@
-// davit recovery-key: prints the key that opens the copies of the coordinator's state on the nodes, and how old they are.
+// Defines `davit recovery-key`, which prints the key that decrypts the coordinator's state backups on the nodes, and
+// lists the age of each backup.
 
 import { buildCommand } from "@stricli/core";
 import type { RecoveryView } from "../../contract/system.ts";

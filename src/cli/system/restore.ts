@@ -1,4 +1,5 @@
-// davit restore: starts the coordinator from a backup, also on another machine. It shows what the nodes run that the backup does not know, and asks once.
+// Defines `davit restore`, which restores the coordinator from a backup, on the same or another machine. It shows what
+// the nodes run that is not in the backup, and asks once for confirmation.
 
 import { existsSync, readFileSync } from "node:fs";
 import { homedir, networkInterfaces } from "node:os";
@@ -29,9 +30,12 @@ type Flags = {
   readonly isForUp: boolean;
 };
 
-/** What is no fault if an earlier run did it already. */
+/** Errors that only mean that an earlier run already restored the data. */
 const DONE_BEFORE: readonly ErrorCode[] = ["already_exists"];
-/** `davit up --restore-from` starts with what there is, if that is newer. */
+/**
+ * Errors that `davit up --restore-from` ignores: it also starts with the existing data if that is newer than the
+ * backup.
+ */
 const DONE_FOR_UP: readonly ErrorCode[] = ["already_exists", "out_of_sequence"];
 
 export const restore = buildCommand<Flags, [string?], CliContext>({
@@ -84,7 +88,8 @@ async function run(this: CliContext, flags: Flags, file?: string): Promise<void>
   const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? ownDataDir(this));
   const data = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };
   if (service === undefined) {
-    // where nobody can be asked, such as in a container, davit up goes on: it replaces no newer data
+    // Without a terminal, such as in a container, `davit up` continues unconfirmed. This is safe because it does not
+    // replace newer data.
     const yes = flags.yes || (flags.isForUp && !this.canAsk);
     const isDone = await restoreData(this, data, yes).catch(passIfDone(this, flags.isForUp ? DONE_FOR_UP : []));
     if (isDone && !flags.isForUp) sayHowToStart(this, dataDir, backup);
@@ -106,7 +111,7 @@ async function run(this: CliContext, flags: Flags, file?: string): Promise<void>
   say(this, "the coordinator is running with this state; see its nodes with davit node ls");
 }
 
-/** False if the user did not agree. */
+/** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */
 async function restoreData(
   context: CliContext,
   request: { readonly dataDir: string; readonly force: boolean; readonly backup?: UnpackedBackup },
@@ -129,7 +134,10 @@ async function restoreData(
   return true;
 }
 
-/** An earlier run may have been interrupted just before it started the service. */
+/**
+ * Returns an error handler that treats the given codes as success. An earlier run may have been interrupted just before
+ * it started the service.
+ */
 function passIfDone(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
   return (error) => {
     if (!(error instanceof DavitError) || !codes.includes(error.code)) throw error;
@@ -160,7 +168,7 @@ function describe({ clusterId, revision, nodes, notes }: RestorePreview, backup:
   ].join("\n");
 }
 
-/** The backup in the newest copy on a node. */
+/** Reads the newest state backup from a node, and decrypts it with the recovery key. */
 async function readCopy(context: CliContext, node: string): Promise<Uint8Array> {
   const [{ openUserRootShell }, { readStateCopy }] = await Promise.all([
     import("../../ssh/user-shell.ts"),
@@ -198,16 +206,19 @@ async function readInput(context: CliContext, file: string | undefined): Promise
   }
 }
 
-/** As in `davit up`. */
+/** Returns the same default data directory as `davit up`. */
 function ownDataDir({ env }: CliContext): string {
   return env["DAVIT_DATA_DIR"] ?? join(env["XDG_DATA_HOME"] ?? join(env["HOME"] ?? homedir(), ".local/share"), "davit");
 }
 
-/** A service without connected nodes, as after an installation, or one that does not answer, is stopped without a question. */
+/**
+ * Throws if the running coordinator has connected nodes. One without connected nodes (as after an installation), or one
+ * that does not respond, is stopped without asking.
+ */
 async function refuseRunning({ env }: CliContext, { dataDir }: InstalledService): Promise<void> {
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, env);
   const nodes = await client("GET /v1/nodes").catch(() => []);
-  // one that its nodes refuse has none
+  // A coordinator that its nodes reject has no ready nodes.
   if (!nodes.some(({ presence }) => presence === "ready")) return;
   throw new DavitError("conflict", "cannot restore: the coordinator on this machine is running, with connected nodes", {
     wayOut: "to replace its state, use --force: davit keeps the old files beside the new ones",

@@ -1,4 +1,5 @@
-// The coordinator's systemd service on this machine, which `davit install` or the Debian package has made: its files, and starting and stopping it.
+// Manages the coordinator's systemd service on this machine, which `davit install` or the Debian package created: reads
+// and writes its files, starts it and checks its state.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -11,12 +12,15 @@ import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./
 
 export const UNIT = `/etc/systemd/system/${UNIT_NAME}`;
 const PACKAGED_UNIT = `/usr/lib/systemd/system/${UNIT_NAME}`;
-/** Even with a large database, a coordinator answers within two seconds or so. */
+/** Even with a large database, a coordinator responds within about two seconds. */
 const READY_WITHIN_MS = 15_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
 
-/** Undefined if there is none, or if it is not this user's to change. */
+/**
+ * Returns the installed service. Returns undefined if there is none, or if this process is not root and so cannot
+ * change it.
+ */
 export function findService(): InstalledService | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const unit = [UNIT, PACKAGED_UNIT].map(textOf).find((text) => text !== "");
@@ -25,7 +29,7 @@ export function findService(): InstalledService | undefined {
   return { flags, dataDir: flags["--data-dir"] ?? DATA_DIR };
 }
 
-/** Whether it runs, or systemd tries to start it again and again. */
+/** Returns true if the service is running, or if systemd keeps trying to start it. */
 export function isServiceActive(): boolean {
   try {
     const state = execFileSync("systemctl", ["show", "--property=ActiveState", "--value", UNIT_NAME], {
@@ -37,7 +41,7 @@ export function isServiceActive(): boolean {
   }
 }
 
-/** After many starts within a short time systemd refuses further ones, until it is told to forget them. */
+/** Starts the service. After many starts in a short time, systemd refuses further ones until `reset-failed` is run. */
 export function startService(): void {
   try {
     systemctl("start", UNIT_NAME);
@@ -76,7 +80,7 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
     });
 }
 
-/** Empty if there is no such file. */
+/** Returns "" if the file does not exist. */
 export function textOf(path: string): string {
   return existsSync(path) ? readFileSync(path, "utf8") : "";
 }

@@ -1,22 +1,24 @@
-// The text of the coordinator's systemd unit, and of the file with its options. `davit install` writes both; packages contain them. Pure.
+// Renders the coordinator's systemd unit, and renders and parses the file with its options. `davit install` writes both
+// files; packages ship them. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
 
-/** Options of `davit up`, by flag. Flags without a value have an empty text. */
+/** Options of `davit up`, keyed by flag. A flag without a value maps to "". */
 export type UpFlags = Readonly<Record<string, string>>;
 
 export const UNIT_NAME = "davit.service";
-/** The binary of the Debian package, which contains the unit too. */
+/** The binary of the Debian package, which also ships the unit. */
 export const PACKAGED_BINARY = "/usr/lib/davit/davit";
-/** The unit reads it at each start. */
+/** The unit reads this file at each start. */
 export const OPTIONS_FILE = "/etc/default/davit";
 /** The default data directory. */
 export const DATA_DIR = "/var/lib/davit-coordinator";
 const VARIABLE = "DAVIT_OPTIONS";
 
 /**
- * `binary` is the path of davit. Older versions take the options in the same way. The coordinator starts before an agent on the same machine and
- * therefore stops after it, so that tasks can move away when the machine shuts down.
+ * `binary` is the path of davit. Older versions accept the options in the same way. The coordinator starts before an
+ * agent on the same machine, and therefore stops after it, so that tasks can move to other nodes when the machine shuts
+ * down.
  */
 export function renderUnit(binary: string): string {
   return `[Unit]
@@ -39,7 +41,7 @@ WantedBy=multi-user.target
 `;
 }
 
-/** The file with the options. Throws `invalid_input` for values that systemd would split or change. */
+/** Renders the options file. Throws `invalid_input` for values that systemd would split or change. */
 export function renderOptions(flags: UpFlags): string {
   const words = wordsOf(flags);
   const odd = words.find((word) => /[\s\p{Cc}"'`\\$]/u.test(word));
@@ -52,7 +54,10 @@ ${VARIABLE}="${words.join(" ")}"
 `;
 }
 
-/** The current options of the service: from the file, or from the unit if it contains them, as in version 0.1.0. */
+/**
+ * Parses the service's current options from the options file, or from the unit if it contains them, as in version
+ * 0.1.0.
+ */
 export function readOptions(unit: string, file: string): UpFlags {
   const own = /^ExecStart=\S+ up (--.*)$/m.exec(unit)?.[1];
   const line = own ?? new RegExp(`^${VARIABLE}=(.*)$`, "m").exec(file)?.[1] ?? "";
@@ -60,7 +65,7 @@ export function readOptions(unit: string, file: string): UpFlags {
   return Object.fromEntries([...flags].map(([, flag = "", value = ""]) => [flag, value]));
 }
 
-/** Options that the state contains, so that no start needs them. */
+/** Options that are stored in the cluster's state, so later starts do not need them. */
 const SETTLED: readonly string[] = ["--address-pool", "--encryption", "--mesh-port"];
 /** Options whose values are files on the coordinator's machine. */
 const FILES: readonly string[] = ["--acme-ca", "--acme-dns-hook"];
@@ -71,8 +76,8 @@ export type Machine = {
 };
 
 /**
- * The options of a restored coordinator: those that are set on its new machine, and others of its old one as far as they make sense here. `left`: those
- * that do not.
+ * Returns the options for a restored coordinator: those set on the new machine, plus those of the old machine that are
+ * valid here. `skipped` lists the old options that are not valid here.
  */
 export function restoredOptions(
   present: UpFlags,
@@ -91,7 +96,7 @@ export function restoredOptions(
   };
 }
 
-/** The options as arguments. */
+/** Converts the options to command line arguments. */
 export function wordsOf(flags: UpFlags): readonly string[] {
   return Object.entries(flags)
     .flat()

@@ -1,5 +1,5 @@
-// davit upgrade: upgrades the coordinator, then the agents one by one; with --back in the opposite order. It checks everything first. After an
-// interruption, the same command continues.
+// Defines `davit upgrade`, which upgrades the coordinator and then the agents one by one. With --back it downgrades in
+// the opposite order. It runs all checks first. After an interruption, the same command resumes.
 
 import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
@@ -33,11 +33,14 @@ import {
   type Target,
 } from "../upgrade/plan.ts";
 
-/** How long to wait until the coordinator answers after its restart. */
+/** How long to wait for the coordinator to respond after its restart. */
 const ANSWER_MS = 15_000;
-/** How long to wait for nodes after a restart of the coordinator. Normally they connect within seconds. */
+/** How long to wait for nodes to reconnect after a restart of the coordinator. They normally connect within seconds. */
 const NODES_BACK_MS = 60_000;
-/** A node that is silent for longer and still not lost is probably disconnected together with others. */
+/**
+ * A node that stays silent longer than this without being marked as lost is probably disconnected together with other
+ * nodes.
+ */
 const SILENT_MS = 15_000;
 const CONTINUE = "then run the same command again to continue. davit upgrade --back returns to the previous version";
 
@@ -94,7 +97,7 @@ async function run(this: CliContext, flags: Flags): Promise<void> {
     return;
   }
   const facts = await lookAtCoordinator(host);
-  // an interrupted upgrade may have left it stopped
+  // An interrupted upgrade may have left the coordinator stopped.
   if (facts.unit !== "" && facts.running === "") await startCoordinator(host.shell, facts);
   if (flags.back) return await goBack(this, flags, host, facts, upgrades);
   await goForward(this, flags, host, facts, upgrades);
@@ -128,7 +131,7 @@ async function goForward(
   await bringOthers(host, facts, targets, own);
   await upgradeCoordinator(context, host, facts, step, target);
   if (step !== "none") await untilBack(context, nodes);
-  // plan again, because the previous coordinator could not report on some agents
+  // Plan again, because the previous coordinator could not report on some agents.
   await upgradeNodes(context, upgrades, planNodes(await settledNodes(context)), false);
 }
 
@@ -149,14 +152,14 @@ async function upgradeCoordinator(
   await restartCoordinator(shell, facts);
 }
 
-/** Copies binaries for nodes with other processors beside the coordinator's binary. */
+/** Uploads the binaries for nodes with other CPU architectures, next to the coordinator's binary. */
 async function bringOthers(
   { shell }: CoordinatorHost,
   { binary, package: owner }: CoordinatorFacts,
   targets: ReadonlyMap<Architecture | undefined, Target>,
   own: Architecture | undefined,
 ): Promise<void> {
-  // a package contains them
+  // A package already contains these binaries.
   if (binary === "" || owner !== "") return;
   for (const [architecture, { path, sha256 }] of targets) {
     if (architecture === own || architecture === undefined) continue;
@@ -188,7 +191,7 @@ async function goBack(
   const formats = facts.previousFormats;
   const nodes = await nodesNow(context, facts);
   await checkServices(context, nodes, formats.protocol);
-  // agents that report no protocol have the previous version already
+  // Agents that report no protocol already have the previous version.
   const steps = planNodes(nodes).filter(
     ({ way, node }) => way === "agent" || (way === "away" && node.protocol !== undefined),
   );
@@ -206,7 +209,10 @@ async function goBack(
   say(context, "the previous version is running again");
 }
 
-/** True if the coordinator already has another binary than this version, as after an interrupted `upgrade --back`. */
+/**
+ * Returns true if the coordinator's installed binary differs from this version, as after an interrupted `upgrade
+ * --back`.
+ */
 async function hasOther(
   context: CliContext,
   { binary }: Flags,
@@ -217,7 +223,7 @@ async function hasOther(
   return target !== undefined && target.sha256 !== installed;
 }
 
-/** Refuses to go back if services use something that the older version does not know. */
+/** Refuses the downgrade if a service uses a feature that the older version does not support. */
 async function checkServices(context: CliContext, nodes: readonly NodeView[], protocol: number): Promise<void> {
   if (nodes.length === 0) return;
   const client = await context.client();
@@ -258,7 +264,10 @@ async function upgradeNodes(
   else if (!previous) say(context, "the coordinator and all nodes run this version");
 }
 
-/** Without root on the coordinator's machine, only nodes can be upgraded, and only to the coordinator's version. */
+/**
+ * Throws unless the coordinator already runs this version. Without root on the coordinator's machine, only nodes can be
+ * upgraded, and only to the coordinator's version.
+ */
 async function checkVersion(context: CliContext): Promise<void> {
   const client = await context.client();
   const { version, protocol } = await client("GET /v1/version");
@@ -287,7 +296,10 @@ async function findTargets(
   return targets;
 }
 
-/** Waits until each node is either ready or lost. After a start of the coordinator or an agent, a node can be neither for a moment. */
+/**
+ * Returns the nodes once each is either ready or lost. After the coordinator or an agent starts, a node can briefly be
+ * neither.
+ */
 async function settledNodes(context: CliContext): Promise<readonly NodeView[]> {
   const client = await context.client();
   return await poll(context, {
@@ -297,7 +309,10 @@ async function settledNodes(context: CliContext): Promise<readonly NodeView[]> {
   });
 }
 
-/** No nodes if the coordinator is a service and does not answer, because another version may be what repairs it. */
+/**
+ * Lists the nodes. Returns an empty list if the coordinator is a systemd service and does not respond, because changing
+ * its version may fix it.
+ */
 async function nodesNow(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
   if (unit === "") return await settledNodes(context);
   const nodesOrReason = await poll(context, {
@@ -310,7 +325,7 @@ async function nodesNow(context: CliContext, { unit }: CoordinatorFacts): Promis
   return [];
 }
 
-/** Waits until the coordinator answers, and all nodes that were ready before are ready again. */
+/** Waits until the coordinator responds, and all nodes that were ready before are ready again. */
 async function untilBack(context: CliContext, before: readonly NodeView[]): Promise<void> {
   const client = await context.client();
   const wanted = before.filter(({ presence }) => presence === "ready").map(({ name }) => name);
@@ -351,7 +366,10 @@ function renderPlan(step: keyof typeof COORDINATOR_WORDS, steps: readonly NodeSt
   return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
 }
 
-/** Whether all connected nodes report the coordinator's version. Only the coordinator can tell two builds of it apart, so it is still asked. */
+/**
+ * Returns true if all connected nodes report the coordinator's version. The upgrade is still requested for each node,
+ * because only the coordinator can distinguish two builds of the same version.
+ */
 async function areCurrent(context: CliContext, steps: readonly NodeStep[]): Promise<boolean> {
   const { version, protocol } = await (await context.client())("GET /v1/version");
   return steps.every(
@@ -359,7 +377,9 @@ async function areCurrent(context: CliContext, steps: readonly NodeStep[]): Prom
   );
 }
 
-/** Shows the plan and asks, unless there is nothing to do. */
+/**
+ * Prints the plan and returns whether to proceed. Does not ask with --dry-run or --yes, or if everything is up to date.
+ */
 async function isAgreed(context: CliContext, flags: Flags, plan: string, isDone = false): Promise<boolean> {
   say(context, plan);
   if (flags.dryRun) return false;

@@ -1,4 +1,4 @@
-// Commands about the whole cluster: up, ps, rebalance, events, version.
+// Defines the cluster-wide commands: up, ps, rebalance, events and version.
 
 import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
@@ -11,7 +11,7 @@ import { renderTable } from "../render/table.ts";
 import { sayTasks } from "../render/tasks.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 
-/** davit up, for the help only. The binary starts the coordinator before the command line is parsed. */
+/** davit up: defined here only for the help. The binary starts the coordinator before the command line is parsed. */
 export const up = buildCommand<Record<never, never>, [], CliContext>({
   docs: {
     brief: "start the coordinator (davit's server); to start a Compose file, use davit deploy",
@@ -27,7 +27,7 @@ export const up = buildCommand<Record<never, never>, [], CliContext>({
 
 type PsFlags = { readonly all: boolean; readonly node?: string; readonly json: boolean };
 
-/** davit ps: every task of the cluster. */
+/** davit ps: lists the tasks of the whole cluster. */
 export const ps = buildCommand<PsFlags, [], CliContext>({
   docs: { brief: "list the tasks of all services; a task is one container" },
   parameters: {
@@ -57,7 +57,7 @@ type RebalanceFlags = Omit<WaitFlags, "waitMonitor"> & {
   readonly json: boolean;
 };
 
-/** davit rebalance: shows which tasks would have a better place now, and moves them after a confirmation. */
+/** davit rebalance: shows which tasks would be better placed on another node, and moves them after confirmation. */
 export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
   docs: {
     brief: "spread running tasks more evenly over the nodes",
@@ -110,7 +110,7 @@ function renderPlan({ moves, stays }: RebalanceView): string {
 
 type EventFlags = { readonly follow: boolean; readonly since?: number; readonly type?: string; readonly json: boolean };
 
-/** davit events: past events, and with -f new ones too. */
+/** davit events: prints past events, and with -f also follows new ones. */
 export const events = buildCommand<EventFlags, [], CliContext>({
   docs: { brief: "show the events of the cluster" },
   parameters: {
@@ -166,7 +166,7 @@ function parseSequence(text: string): number {
   return Number(text);
 }
 
-/** davit version: the version of this program, and of the coordinator if it answers. */
+/** davit version: prints the version of this program, and of the coordinator if it is reachable. */
 export const version = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: { brief: "show the versions of this program and of the coordinator" },
   parameters: { flags: { json: JSON_FLAG } },

@@ -1,11 +1,12 @@
-// Finds the binaries for an upgrade: the running one or a given file, and beside it those for other processors.
+// Finds the binaries for an upgrade: the running binary or the file given with --binary, and next to it the binaries
+// for other CPU architectures.
 
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
 
-/** The Linux binary for an architecture, if there is one. `named` is the file that the user gave. */
+/** Returns the path of the Linux binary for an architecture, if there is one. `binaryFlag` is the value of --binary. */
 export function findBinary(architecture: Architecture, named: string | undefined, cwd: string): string | undefined {
   const given = resolve(cwd, named ?? process.execPath);
   if (named !== undefined && !existsSync(given))
@@ -15,7 +16,7 @@ export function findBinary(architecture: Architecture, named: string | undefined
   return isFor ? given : existsSync(beside) ? beside : undefined;
 }
 
-/** The architecture in the header of a Linux program (elf(5)); undefined for other files. */
+/** Reads the architecture from the ELF header of a Linux program (see elf(5)). Returns undefined for other files. */
 function machineOf(path: string): Architecture | undefined {
   const header = Buffer.alloc(20);
   const file = openSync(path, "r");

@@ -1,5 +1,6 @@
-// What `davit upgrade` does on the coordinator's machine, as root: finds out what runs there, and replaces the binary. Everything goes through
-// HostCommands, so it works in the same way locally and over SSH.
+// Runs the steps of `davit upgrade` that need root on the coordinator's machine: inspects the installation, restarts
+// the service, and restores the previous binary. All commands use `HostCommands`, so they work the same locally and
+// over SSH.
 
 import { execFile } from "node:child_process";
 import { DavitError } from "../../core/model/errors.ts";
@@ -11,11 +12,14 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 export type CoordinatorHost = {
   readonly shell: HostCommands;
-  /** The path of its socket; empty for the default ones. */
+  /** The path of the coordinator's socket. Empty means one of the default paths. */
   readonly socketPath: string;
 };
 
-/** Commands as root on the coordinator's machine; undefined if only its HTTP API can be reached. Rejects if root access is not possible. */
+/**
+ * Opens a root shell on the coordinator's machine. Returns undefined if only its HTTP API is reachable. Rejects if root
+ * access is not possible.
+ */
 export async function openCoordinatorHost(
   where: Where,
   env: Environment,
@@ -51,19 +55,19 @@ const runHere: HostCommands["exec"] = ([program = "", ...words], { stdin = "", t
 /** Versions of the database schema and of the protocol with agents. */
 export type Formats = { readonly schema: number; readonly protocol: number };
 
-/** The facts about the coordinator. Hashes are hex SHA-256, and empty if there is no file. */
+/** Describes the coordinator's installation. Hashes are hex SHA-256, and empty if the file does not exist. */
 export type CoordinatorFacts = {
-  /** Its systemd unit; empty if it was started in another way, such as in a terminal. */
+  /** The coordinator's systemd unit. Empty if it was started in another way, such as in a terminal. */
   readonly unit: string;
-  /** Its command line, for messages. */
+  /** The coordinator's command line, for messages. */
   readonly command: string;
   readonly dataDir: string;
-  /** Hash of the running program. */
+  /** The hash of the running binary. */
   readonly running: string;
-  /** The path that the unit starts, and the hash of the file there. */
+  /** The path that the unit starts. `installedHash` is the hash of the file at that path. */
   readonly binary: string;
   readonly installed: string;
-  /** There is a previous version beside it. */
+  /** True if a previous version is stored next to the binary. */
   readonly hasPrevious: boolean;
   /** The formats that the installed and the previous binary support. */
   readonly installedFormats: Formats;
@@ -75,10 +79,13 @@ export type CoordinatorFacts = {
   readonly machine: string;
 };
 
-/** It hashes binaries of 120 MB, which takes long on a busy host. */
+/** The script hashes binaries of 120 MB, which is slow on a busy host. */
 const LOOK_TIMEOUT_MS = 180_000;
 
-/** "$1": path of its socket, or empty. The coordinator is the process that holds the lock of the data directory. */
+/**
+ * Prints facts about the coordinator. "$1" is the path of its socket, or empty. The coordinator is the process that
+ * holds the lock of the data directory.
+ */
 const LOOK_SCRIPT = `set -u
 export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 hash() { [ -e "$1" ] && sha256sum "$1" | cut -c1-64; }
@@ -150,7 +157,7 @@ export async function restartCoordinator(shell: HostCommands, { unit }: Coordina
   await must(shell, `start ${unit}`, ["systemctl", "restart", unit]);
 }
 
-/** Starts the unit if it does not run. */
+/** Starts the unit if it is not running. */
 export async function startCoordinator(shell: HostCommands, { unit }: CoordinatorFacts): Promise<void> {
   await must(shell, `start ${unit}`, ["systemctl", "start", unit]);
 }
@@ -161,15 +168,15 @@ function parseFormats(text: string): Formats {
   return match === null ? { schema: 7, protocol: 1 } : { schema: Number(match[1]), protocol: Number(match[2]) };
 }
 
-/** The formats that a davit binary supports; undefined if it cannot run on this machine. */
+/** Returns the formats that a davit binary supports, or undefined if it cannot run on this machine. */
 export async function formatsOf(path: string): Promise<Formats | undefined> {
   const { exitCode, stdout } = await runHere([path, "up", "--print-formats"]);
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
 }
 
 /**
- * "$1": binary, "$2": unit, "$3": data directory, "$4": schema. It can be run again after any interruption. Until the rename, the newer davit still
- * starts.
+ * Restores the previous binary. "$1" is the binary, "$2" the unit, "$3" the data directory and "$4" the schema version.
+ * The script can be run again after any interruption: until the rename, the newer davit still starts.
  */
 const BACK_SCRIPT = `set -eu
 systemctl stop "$2"

@@ -1,4 +1,4 @@
-// Upgrades nodes one after the other, and asks for passwords if the SSH login needs them.
+// Upgrades the agents of nodes one at a time, and prompts for passwords if an SSH login needs them.
 
 import type { DavitClient } from "../../client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
@@ -30,7 +30,10 @@ export class NodeUpgrades {
     this.#questions = new JoinQuestions(context, this.#board);
   }
 
-  /** Nodes that need an SSH login but for which there is no key. Whether a key is accepted is known only at the login. */
+  /**
+   * Returns a problem for each node that needs an SSH login but has no key available. Whether a key is accepted only
+   * shows at login.
+   */
   async faults(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
     const faults: ErrorDetail[] = [];
     for (const { node, way } of steps) {
@@ -69,7 +72,7 @@ export class NodeUpgrades {
     }
   }
 
-  /** Finds the user and keys for the login: from the flags, from the join of the node, or from ~/.ssh/config. */
+  /** Resolves the SSH user and keys for a node: from the flags, from the node's join, or from ~/.ssh/config. */
   async #resolve(client: DavitClient, { name, address }: NodeView) {
     const { resolveTarget } = await import("../../ssh/config/resolve.ts");
     const { user: named, identity, sshConfig } = this.#flags;
@@ -105,7 +108,7 @@ function loginOf({ user, identities, agentSocket, identitiesOnly, sudoPassword }
   };
 }
 
-/** The SSH user of each node's join, from the audit log. */
+/** Reads from the audit log which SSH user each node was joined with. */
 async function joinedAs(client: DavitClient): Promise<ReadonlyMap<string, string>> {
   const users = new Map<string, string>();
   for (let since = 0; ;) {

@@ -14,7 +14,10 @@ export type Target = { readonly path: string; readonly sha256: string; readonly 
 /** `restart`: the new binary is installed already, but the old one is still running. */
 export type CoordinatorStep = "none" | "restart" | "replace";
 
-/** `agent`: through the agent, with the cluster's key. `login`: over SSH as a user, because the agent is too old. */
+/**
+ * `agent`: upgrade through the agent, with the cluster's key. `login`: upgrade over SSH as a user, because the agent is
+ * too old. `away`: skip the node, because it is disconnected.
+ */
 export type NodeStep = { readonly node: NodeView; readonly way: "agent" | "login" | "away" };
 
 /** Decides what to do with the coordinator, or returns why it cannot be upgraded. */
@@ -49,10 +52,10 @@ export function planCoordinator(
   return "replace";
 }
 
-/** Nodes in the order of their upgrades. Disconnected ones come last. */
+/** Returns one step per node, in upgrade order. Disconnected nodes come last. */
 export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
   const steps = nodes.map((node): NodeStep => {
-    // an agent that does not work with the coordinator can still be replaced over SSH
+    // An agent that is incompatible with the coordinator can still be replaced over SSH.
     if (node.presence !== "ready") return { node, way: node.needsUpgrade === true ? "login" : "away" };
     return { node, way: (node.protocol ?? 1) > 1 ? "agent" : "login" };
   });
@@ -63,7 +66,7 @@ function rank({ way }: NodeStep): number {
   return way === "away" ? 1 : 0;
 }
 
-/** Problems on nodes: no binary for the architecture, or a full disk. */
+/** Returns the problems on nodes: no binary for the architecture, or too little disk space. */
 export function faultsOfNodes(
   steps: readonly NodeStep[],
   targets: ReadonlyMap<Architecture | undefined, Target>,

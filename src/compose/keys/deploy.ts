@@ -1,4 +1,4 @@
-// What davit does with each key of a service's deploy section. Pure data.
+// Defines how davit supports each key in the `deploy` section of a service. Pure data.
 
 import { type KeyTable, under, v } from "./row.ts";
 

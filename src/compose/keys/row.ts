@@ -1,4 +1,5 @@
-// What a row of the table of keys can say: the verdict, a note, the rule by which two files merge, and the field that the key becomes.
+// Defines a row of the key table, which has one row per Compose key. A row holds the support level, a note, the merge
+// rule, and the spec field that the key maps to.
 
 import type {
   ContainerSpec,
@@ -13,13 +14,13 @@ import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";
 import type { KeyVerdict, Rows, Verdict } from "./verdict.ts";
 
-/** Undefined leaves the field out. */
+/** Reads the value of a key. If it returns undefined, the field is omitted. */
 export type Read<Value> = (reader: Reader, node: ComposeNode, path: string) => Value | undefined;
 
-/** A field and what reads it. */
+/** The name of a spec field and the function that reads its value. */
 type FieldOf<Spec> = { readonly [Name in keyof Spec]-?: readonly [Name, Read<Spec[Name]>] }[keyof Spec];
 
-/** The field that a key becomes, by the part of the specification that has it. */
+/** The field that a key maps to. The property name says which part of the service spec contains it. */
 type Fields = {
   readonly runtime?: FieldOf<RuntimeOptions>;
   readonly container?: FieldOf<ContainerSpec>;
@@ -30,18 +31,18 @@ type Fields = {
 };
 export type Part = keyof Fields;
 
-/** `merge`; absent: mappings merge, lists append, the later text stands. */
+/** Without a `merge` rule, mappings are merged, lists are appended, and the later scalar wins. */
 type Extras = Fields & { readonly merge?: MergeRule };
 
 export type KeyRow = KeyVerdict & Extras;
 export type KeyTable = Rows<KeyRow>;
 
-/** A verdict with its note, and what else the row says. */
+/** Builds a row of the key table. */
 export function v(verdict: Verdict, note = "", extras: Extras = {}): KeyRow {
   return { verdict, note, ...extras };
 }
 
-/** Keys of one parent that share a row: `under("services.*.healthcheck", davit, "interval timeout")`. */
+/** Gives several keys of one parent the same row: `rowsUnder("services.*.healthcheck", davit, "interval timeout")`. */
 export function under(parent: string, row: KeyRow, names: string): KeyTable {
   return Object.fromEntries(names.split(" ").map((name) => [`${parent}.${name}`, row]));
 }

@@ -1,5 +1,6 @@
-// Each key of a service in one row: what davit does with it, what to know, how two files merge, and which field it becomes. Keys that make up a field
-// together, as ports and volumes do, are read in spec/service.ts. docs/compose.md is printed from these rows.
+// Defines one row per service key: support level, note, merge rule, and the spec field that it maps to. Keys that are
+// combined into one field, such as ports and volumes, are read in spec/service.ts. docs/compose.md is generated from
+// these rows.
 
 import { readBlockIo } from "../spec/block-io.ts";
 import {
@@ -195,7 +196,7 @@ const PLAIN = {
   working_dir: v("engine", "", { container: ["workingDir", readWorkingDir] }),
 } satisfies KeyTable;
 
-/** Every key of a service in the Compose specification, and the keys below. */
+/** All service keys of the Compose specification, including nested keys. */
 export const SERVICE_KEYS: KeyTable = {
   ...Object.fromEntries(Object.entries(PLAIN).map(([key, verdict]) => [`${S}.${key}`, verdict])),
   [`${S}.blkio_config.weight`]: engine,

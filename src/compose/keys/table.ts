@@ -1,4 +1,4 @@
-// All tables as one.
+// Combines the key tables of all Compose sections into one.
 
 import { X_DAVIT_KEYS } from "../x-davit/service.ts";
 import { DEPLOY_KEYS } from "./deploy.ts";
@@ -7,7 +7,7 @@ import { SERVICE_KEYS } from "./services.ts";
 import { TOP_LEVEL_KEYS } from "./top-level.ts";
 import { KnownKeys } from "./verdict.ts";
 
-/** Every key that davit knows, by its path. */
+/** All Compose keys that davit recognizes, by path. */
 export const KEYS: KeyTable = { ...TOP_LEVEL_KEYS, ...SERVICE_KEYS, ...DEPLOY_KEYS, ...X_DAVIT_KEYS };
 
 export const KNOWN_KEYS = new KnownKeys(KEYS);

@@ -1,4 +1,5 @@
-// What davit does with the keys outside services: networks, volumes, configs, secrets, include and what stands at the top. Pure data.
+// Defines how davit supports the keys outside of services: the top-level keys and those under networks, volumes,
+// configs, secrets and include. Pure data.
 
 import { BACKUP_KEYS } from "../x-davit/backup.ts";
 import { type KeyTable, under, v } from "./row.ts";

@@ -1,31 +1,39 @@
-// What davit does with a key of a Compose file, and which keys may stand where. Pure.
+// Defines the support levels of Compose keys, and looks up which keys are allowed in which mapping. Pure.
 
 export type Verdict =
-  /** Handed to the container engine as it is. */
+  /** Passed to the container engine unchanged. */
   | "engine"
-  /** davit does it. */
+  /** Implemented by davit. */
   | "davit"
-  /** Known, and harmless to leave out: said as a warning. */
+  /** Safe to ignore. Using it gives a warning. */
   | "ignored"
-  /** Known; a file that uses it is refused for now. */
+  /** Not implemented yet. A file that uses it is rejected. */
   | "not yet"
-  /** A file that uses it is refused. */
+  /** A file that uses it is rejected. */
   | "refused";
 
-/** `note`: what to know, or to do instead. A verdict covers the keys below it that have none of their own. */
+/**
+ * `note` is a remark or an alternative for the user. A support level also applies to nested keys that have no row of
+ * their own.
+ */
 export type KeyVerdict = { readonly verdict: Verdict; readonly note: string };
 
-/** Rows by path: `services.*.image`; a star stands for names that the user chooses, list items have no part of their own. */
+/**
+ * Rows by path, such as `services.*.image`. A star matches a user-defined name. List indexes are not part of the path.
+ */
 export type Rows<Row> = Readonly<Record<string, Row>>;
 
-/** A key that has a meaning further below is one of the same name by chance. */
+/** Maximum depth when searching for a misplaced key. A match further down is a coincidence. */
 const MAX_LEVELS = 4;
 
-/** The table of keys as its readers ask it. load.ts hands it on, so that rows can name the functions that read them. */
+/**
+ * An index over the key table. load.ts passes it to the readers instead of them importing it, so that the rows can
+ * refer to reader functions.
+ */
 export class KnownKeys<Row extends KeyVerdict = KeyVerdict> {
   readonly #rows: Rows<Row>;
   readonly #children = new Map<string, Map<string, Row>>();
-  /** Mappings whose keys are names that the user chooses. */
+  /** Paths of the mappings whose keys are user-defined names. */
   readonly #named = new Set<string>();
 
   constructor(rows: Rows<Row>) {
@@ -40,23 +48,26 @@ export class KnownKeys<Row extends KeyVerdict = KeyVerdict> {
     }
   }
 
-  /** The row of a path; undefined if it has none of its own. */
+  /** Returns the row for exactly this path, if there is one. */
   row(path: string): Row | undefined {
     return Object.hasOwn(this.#rows, path) ? this.#rows[path] : undefined;
   }
 
-  /** The keys of a mapping, such as those of `services.*.healthcheck`; "" is the top of the file. */
+  /** Returns the keys allowed in a mapping such as `services.*.healthcheck`. "" is the top level of the file. */
   at(parent: string): ReadonlyMap<string, Row> {
     return this.#children.get(parent) ?? new Map<string, Row>();
   }
 
-  /** The path of a key in a mapping: with a star where the mapping's keys are names. */
+  /** Returns the table path of a key. A user-defined name becomes a star. */
   pathOf(parent: string, key: string): string {
     if (parent === "") return key;
     return this.#named.has(parent) ? `${parent}.*` : `${parent}.${key}`;
   }
 
-  /** Where a key that may not stand in a mapping has a meaning below it, as `schedule.timezone` in `services.*.x-davit`. */
+  /**
+   * Finds nested paths where a misplaced key would be valid, such as `schedule.timezone` for `timezone` in
+   * `services.*.x-davit`.
+   */
   below(parent: string, key: string): readonly string[] {
     const start = parent === "" ? "" : `${parent}.`;
     return Object.entries(this.#rows).flatMap(([path, { verdict }]) => {

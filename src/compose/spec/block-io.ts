@@ -1,4 +1,4 @@
-// blkio_config to limits of block devices. Pure.
+// Reads `blkio_config` into I/O limits for block devices. Pure.
 
 import type { BlockIoLimits, DeviceRate } from "../../contract/container.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";

@@ -1,4 +1,5 @@
-// build: of a service to what the user's own engine is asked to build. davit's nodes never build: they get what was pushed. Pure.
+// Reads the `build` key of a service into a build request for the user's local Docker engine. Nodes never build images;
+// they only receive pushed ones. Pure.
 
 import { builtImageName } from "../../core/model/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, written } from "../tree/node.ts";
@@ -8,19 +9,19 @@ import type { Reader } from "./reader.ts";
 
 /** One image to build and push. */
 export type BuildSpec = {
-  /** The service's name in the file. */
+  /** The name of the service in the Compose file. */
   readonly service: string;
   readonly image: string;
-  /** Absolute path, or the address of a git repository. */
+  /** An absolute path or the URL of a git repository. */
   readonly context: string;
-  /** Below the context unless absolute. */
+  /** Relative to the context, unless absolute. */
   readonly dockerfile?: string;
   readonly dockerfileInline?: string;
   readonly args: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
   readonly extraHosts: readonly string[];
   readonly cacheFrom: readonly string[];
-  /** More names for the image. */
+  /** Additional names for the image. */
   readonly tags: readonly string[];
   readonly target?: string;
   readonly network?: string;
@@ -38,7 +39,7 @@ export type BuildContext = {
   readonly environment: Environment;
 };
 
-/** What a service builds; undefined if nothing, or if something is wrong with it. */
+/** Returns undefined if the service has no `build` key or its value is invalid. */
 export function readBuild(context: BuildContext, stack: string, name: string, service: MapNode): BuildSpec | undefined {
   const { reader } = context;
   const path = `services.${name}.build`;
@@ -78,7 +79,7 @@ function readContext(
   return isRemote(context) ? context : absolutePath(context, directory, environment["HOME"]);
 }
 
-/** A name without a value takes it from where the command runs. */
+/** An argument without a value takes its value from the environment of the command. */
 function readArgs(
   { reader, environment }: BuildContext,
   node: ComposeNode | undefined,

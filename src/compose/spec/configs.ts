@@ -1,5 +1,5 @@
-// Configs: their contents at the top level (a file, a text, a variable), and where services mount them. Files beside the Compose file travel the
-// same way, since the node has no such file. Pure but for the files that it reads.
+// Reads the top-level `configs` (from a file, inline text or a variable) and the config mounts of services. Mounted
+// local files are also sent as configs, because the nodes do not have them. Pure except for reading files.
 
 import { encodeFolder, type FolderEntry } from "../../core/model/folder-contents.ts";
 import {
@@ -14,7 +14,7 @@ import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { named, type Reader } from "./reader.ts";
 
-/** What is said of a file that is too large to travel. */
+/** Message fragment for a file that is too large to send to the nodes. */
 export const TOO_LARGE = `larger than ${MAX_CONFIG_BYTES / 1024} KiB`;
 const READABLE = 0o444;
 const EXECUTABLE = 0o555;
@@ -23,16 +23,16 @@ export const OWNER = { min: 0, max: 4_294_967_294, whole: true } as const;
 export type ConfigInput = {
   readonly reader: Reader;
   readonly read: ReadFile;
-  /** Lower-case hex of SHA-256. */
+  /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
-  /** The project's directory, absolute. */
+  /** The absolute project directory. */
   readonly directory: string;
   readonly environment: Environment;
 };
 
 type Contents = { readonly bytes: Uint8Array; readonly isExecutable: boolean };
 
-/** A file of this machine that the Compose file names; undefined when it cannot be had, which is said. */
+/** Reads a local file that the Compose file refers to. If that fails, reports a problem and returns undefined. */
 export function readLocalFile(
   { reader, read, directory, environment }: Omit<ConfigInput, "hash">,
   at: Place,
@@ -51,10 +51,10 @@ export function readLocalFile(
   return reader.problem(at, path, `'${name}' ${fault}${content.kind === "failed" ? `: ${content.reason}` : ""}`);
 }
 
-/** What a stack's configs hold, and which of them its services use. */
+/** Holds the contents of a stack's configs and tracks which of them the services use. */
 export class Configs {
   readonly #input: ConfigInput;
-  /** Undefined: declared, but what is wrong with it was said. */
+  /** Contents by config key. Undefined means that the config is invalid and the problem was already reported. */
   readonly #declared = new Map<string, Contents | undefined>();
   readonly #used = new Map<string, ConfigFile>();
   #bytes = 0;
@@ -66,18 +66,18 @@ export class Configs {
       this.#declared.set(key, this.#readDeclared(keyAt, node, `configs.${key}`));
   }
 
-  /** Contents of all that is mounted, in the order of their ids. */
+  /** The contents of all mounted configs, sorted by ID. */
   get used(): readonly ConfigFile[] {
     return [...this.#used.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** `configs:` of a service. */
+  /** Reads the `configs` key of a service. */
   readMounts(node: ComposeNode | undefined, path: string): readonly ConfigMount[] {
     const { reader } = this.#input;
     return reader.list(node, path).flatMap((item, at) => this.#readMount(item, `${path}[${at}]`) ?? []);
   }
 
-  /** A file of this machine that a service mounts. */
+  /** Turns a local file that a service mounts into a config mount. */
   mountFile(
     at: Place,
     path: string,
@@ -87,7 +87,10 @@ export class Configs {
     return this.#use(at, path, file, { target });
   }
 
-  /** Ids of the parts in which a folder's files travel; undefined when there is no room for them, which is said. */
+  /**
+   * Stores the files of a folder as config chunks and returns their IDs. If a size limit is exceeded, reports a problem
+   * and returns undefined.
+   */
   keepFolder(at: Place, path: string, name: string, entries: readonly FolderEntry[]): readonly string[] | undefined {
     const bytes = encodeFolder(entries);
     const parts: string[] = [];
@@ -162,7 +165,7 @@ export class Configs {
     };
   }
 
-  /** The id of contents that travel; undefined when they are too large, which is said. */
+  /** Stores contents and returns their ID. If a size limit is exceeded, reports a problem and returns undefined. */
   #keep(at: Place, path: string, name: string, bytes: Uint8Array): string | undefined {
     const { reader, hash } = this.#input;
     if (bytes.length > MAX_CONFIG_BYTES)

@@ -1,4 +1,4 @@
-// depends_on: which services of the file come first, and what is wrong with those that are named. Links set the same order. Pure.
+// Reads and validates `depends_on`, which sets the start order of services. `links` also adds to that order. Pure.
 
 import {
   DEPENDENCY_CONDITIONS,
@@ -11,8 +11,8 @@ import { type Links, linkedFirst, reaches } from "./links.ts";
 import type { Reader } from "./reader.ts";
 
 /**
- * By key of a service those that come first, by their keys. `active`: the services that the chosen profiles leave; `all`: every one in the
- * file.
+ * Returns the dependencies of each service, by service key. `active` holds the services that the selected profiles
+ * enable; `all` holds every service in the file.
  */
 export function readDependencies(
   reader: Reader,
@@ -39,7 +39,7 @@ export function readDependencies(
   return new Map([...found].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? []).map(started)]]));
 }
 
-/** Jobs that wait for each other. */
+/** Reports cycles in `x-davit.after`. */
 function checkJobs(reader: Reader, active: readonly (readonly [string, MapNode])[]): void {
   const edges = new Map(active.map(([key, service]) => [key, jobsBefore(service)]));
   for (const [key, service] of active)
@@ -51,7 +51,7 @@ function checkJobs(reader: Reader, active: readonly (readonly [string, MapNode])
       );
 }
 
-/** x-davit.after as it is written; what is wrong with it is said where jobs are read. */
+/** Returns the raw entries of `x-davit.after`. They are validated where jobs are read. */
 function jobsBefore(service: MapNode): readonly string[] {
   const after = get(mapAt(service, "x-davit"), "after");
   const items = after?.kind === "list" ? after.items : [after];
@@ -64,8 +64,8 @@ function mapAt(map: MapNode | undefined, key: string): MapNode | undefined {
 }
 
 /**
- * The services with what comes first, by full names. One that others wait to see complete, and that says nothing of restarts, is restarted only
- * when it fails: restarted always it would never be complete.
+ * Adds dependencies and links to the specs, with full service names. A service that others wait for with
+ * service_completed_successfully defaults to restart on-failure. With restart always it would never complete.
  */
 export function withDependencies(
   services: readonly ServiceSpec[],
@@ -95,7 +95,7 @@ export function withDependencies(
   });
 }
 
-/** A service's own name needs no link. */
+/** Omits links without an alias, because the name of a service resolves anyway. */
 function linksOf({ stack = "" }: ServiceSpec, links: readonly ServiceLink[]): Pick<ServiceSpec, "links"> {
   const named = links.filter(({ name, service }) => name !== service);
   return named.length === 0

@@ -1,4 +1,5 @@
-// deploy: and its older relatives to mode, placement, resources, restart and update policies. Pure.
+// Reads the `deploy` section of a service and its older equivalents (`scale`, `cpus`, `restart`, …) into mode,
+// placement, resources, restart policy and update policy. Pure.
 
 import type {
   Constraint,
@@ -15,10 +16,10 @@ import { asksForJob, type JobKeys, readJobMode } from "../x-davit/job.ts";
 import { readMemory } from "./engine-values.ts";
 import type { Reader } from "./reader.ts";
 
-/** What services get that say nothing: restart always, a second apart at first. */
+/** The default restart policy: always restart, with an initial delay of one second. */
 export const DEFAULT_RESTART: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };
 
-/** Docker Compose takes the words of `restart` here too. */
+/** Docker Compose also accepts the values of `restart` in `restart_policy.condition`. */
 const RESTART_WORDS = {
   any: "any",
   always: "any",
@@ -187,7 +188,7 @@ function readShortRestart(reader: Reader, node: ComposeNode | undefined, path: s
   return DEFAULT_RESTART;
 }
 
-/** Compose has numbers only; a percentage has its place in davit's extension. */
+/** Compose allows only a number here. A percentage belongs in the x-davit extension. */
 function readParallelism(reader: Reader, map: MapNode, where: string, key: string): number | undefined {
   const node = get(map, "parallelism");
   if (node?.kind !== "scalar" || !/^\d+%$/.test(node.text)) return reader.number(node, `${where}.parallelism`, COUNT);

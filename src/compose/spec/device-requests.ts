@@ -1,4 +1,4 @@
-// gpus: and deploy.resources.reservations.devices to requests for devices that a driver of the engine provides. Pure.
+// Reads `gpus` and `deploy.resources.reservations.devices` into Docker device requests. Pure.
 
 import type { DeviceRequest } from "../../contract/container.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
@@ -7,7 +7,7 @@ import type { Reader } from "./reader.ts";
 const ALL = -1;
 const COUNT = { min: -1, max: 1_024, whole: true } as const;
 
-/** Undefined when neither key is used. */
+/** Returns undefined when neither key is used. */
 export function readDeviceRequests(
   reader: Reader,
   service: MapNode,

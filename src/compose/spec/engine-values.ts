@@ -1,5 +1,5 @@
-// Values that the container engine checks when it creates or starts a container, which is late for whoever wrote them. What every engine refuses is a
-// problem here. What only some refuse, or what cannot work, is a warning. Pure.
+// Validates values that the container engine would check only when it creates or starts a container. A value that every
+// engine rejects is a problem. A value that only some reject, or that cannot work, is a warning. Pure.
 
 import { isIP } from "node:net";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
@@ -10,17 +10,17 @@ const SIGNALS =
   "HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO POLL PWR SYS RTMIN RTMAX"
     .split(" ")
     .map((name) => `SIG${name}`);
-/** Those of Linux 5.9. A newer engine may know more. */
+/** The capabilities of Linux 5.9. A newer engine may support more. */
 const CAPABILITIES =
   "ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG WAKE_ALARM".split(
     " ",
   );
 /** The engine accepts no lower memory limit. */
 const MIN_MEMORY_BYTES = 6 * 1024 * 1024;
-/** Longer names of a host are refused by Linux. */
+/** Linux rejects longer hostnames. */
 const MAX_HOSTNAME = 64;
 
-/** A name, with or without SIG, or a number. */
+/** Accepts a signal name, with or without SIG, or a number. */
 export function readStopSignal(reader: Reader, node: ComposeNode, path: string): string | undefined {
   const text = textOf(reader, node, path);
   if (text === undefined || (/^[+-]?\d+$/.test(text) && Number(text) !== 0)) return text;
@@ -52,7 +52,7 @@ export function readDnsServers(reader: Reader, node: ComposeNode, path: string):
   return servers;
 }
 
-/** Swarm's placeholders in it are filled in later. */
+/** Swarm template placeholders such as {{.Task.Slot}} are expanded later, so the checks skip them. */
 export function readHostname(reader: Reader, node: ComposeNode, path: string): string | undefined {
   const text = textOf(reader, node, path);
   if (text === undefined) return undefined;
@@ -84,7 +84,7 @@ export function readWorkingDir(reader: Reader, node: ComposeNode, path: string):
 type Memory = { readonly limitBytes: number; readonly reservedBytes: number };
 type Given = { readonly node: ComposeNode; readonly path: string; readonly bytes: number };
 
-/** deploy.resources takes precedence over the older keys. 0: none. */
+/** `deploy.resources` takes precedence over the older keys. 0 means not set. */
 export function readMemory(
   reader: Reader,
   service: MapNode,
@@ -115,7 +115,7 @@ function isTooSmall({ bytes }: Given): boolean {
   return bytes > 0 && bytes < MIN_MEMORY_BYTES;
 }
 
-/** Whoever writes that has forgotten the unit. */
+/** Below 1024 bytes, the user has probably forgotten the unit. */
 function tooSmall({ bytes }: Given): string {
   return bytes < 1024 ? `is ${bytes} bytes, because it has no unit` : `is ${bytes} bytes`;
 }

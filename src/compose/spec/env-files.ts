@@ -1,5 +1,5 @@
-// env_file and label_file of a service: files of NAME=value lines beside the Compose file, read where the command runs. Pure but for
-// the files that it reads.
+// Reads `env_file` and `label_file` of a service. These are files of NAME=value lines on the machine where the command
+// runs. Pure except for reading files.
 
 import { type EnvFile, parseEnvFile, parseRawEnvFile } from "../tree/env-file.ts";
 import { type ReadFile, textOfFile } from "../tree/disk.ts";
@@ -8,20 +8,23 @@ import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import type { Reader } from "./reader.ts";
 
-/** Characters of env and label files that one stack may read, each time a service names one: what is sent cannot be larger anyway. */
+/**
+ * Limit on the total size of a stack's env and label files. A file counts once per reference. A larger stack could not
+ * be sent anyway.
+ */
 export const MAX_ENV_CHARS = 16 * 1024 * 1024;
 
 export type EnvFileContext = {
   readonly reader: Reader;
   readonly read: ReadFile;
   readonly directory: string;
-  /** What values may use, and names without a value take theirs from. */
+  /** Used for interpolation in values, and for names without a value. */
   readonly environment: Environment;
-  /** What may still be read of MAX_ENV_CHARS, by all services. */
+  /** The remaining part of MAX_ENV_CHARS, shared by all services. */
   readonly envChars: { left: number };
 };
 
-/** The values of all files, the later ones winning. */
+/** Returns the variables of all env files. Later files override earlier ones. */
 export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefined, path: string): Environment {
   const { reader, environment } = context;
   const values: Record<string, string> = {};
@@ -39,7 +42,7 @@ export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefi
   return values;
 }
 
-/** Labels of all files, the later ones winning. */
+/** Returns the labels of all label files. Later files override earlier ones. */
 export function readLabelFiles(context: EnvFileContext, node: ComposeNode | undefined, path: string): Environment {
   const labels: Record<string, string> = {};
   for (const [at, item] of itemsOf(node).entries()) {
@@ -64,7 +67,7 @@ function readOne(
   isRequired: boolean,
   parse: (text: string) => EnvFile,
 ): Environment {
-  // that it is too much was said
+  // The exceeded limit was already reported.
   if (envChars.left < 0) return {};
   const content = read(absolutePath(file, directory, environment["HOME"]));
   if (content.kind === "missing" && !isRequired) return {};

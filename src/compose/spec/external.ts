@@ -1,9 +1,9 @@
-// What a network or volume is called, and whether somebody else makes it: the two forms of `external`. Pure.
+// Reads the name of a network, volume or secret, and whether it is external (created outside the stack). Pure.
 
 import { get, type MapNode } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
-/** `external: true` with `name:` beside it, or the older `external: {name: …}`. */
+/** Accepts `external: true` with a sibling `name:`, and the older form `external: {name: …}`. */
 export function isExternal(
   reader: Reader,
   map: MapNode | undefined,

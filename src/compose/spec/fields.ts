@@ -1,5 +1,5 @@
-// Readers of keys that become one field each, brought to one form: what has no order in its meaning is sorted, so that a spec's identity does
-// not depend on how it was written. keys/services.ts says which key uses which. Pure.
+// Defines readers for Compose keys that map to one spec field each; keys/services.ts assigns them to the keys.
+// Unordered lists are sorted, so that the spec hash does not depend on their order in the file. Pure.
 
 import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow, Part, Read } from "../keys/row.ts";
@@ -7,10 +7,13 @@ import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { parseDuration } from "./values.ts";
 
-/** Largest number of microseconds that the engine's fields take without loss. */
+/** The largest number of microseconds that can be passed to the engine without losing precision. */
 const MAX_MICROS = 2 ** 52;
 
-/** The fields of one part that a mapping's keys become, each by its row. Only keys that stand there are looked at: most services have few of them. */
+/**
+ * Reads the fields of one spec part, using the reader in each key's row. It iterates over the keys in the file, because
+ * most services use only a few.
+ */
 export function readFields(
   reader: Reader,
   rows: ReadonlyMap<string, KeyRow>,
@@ -28,7 +31,10 @@ export function readFields(
   return fields;
 }
 
-/** An empty text is what a variable that is not set leaves: the image's own value, or the engine's, stands. */
+/**
+ * An empty string, which an unset variable produces, counts as absent. The default of the image or the engine then
+ * applies.
+ */
 export function textOf(reader: Reader, node: ComposeNode, path: string): string | undefined {
   return reader.text(node, path) || undefined;
 }
@@ -41,7 +47,7 @@ export function sortedTexts(reader: Reader, node: ComposeNode, path: string): re
   return [...new Set(reader.texts(node, path))].sort();
 }
 
-/** Sorted, though what is there twice stays so: the identity of specifications depends on it. */
+/** Sorts but keeps duplicates, because spec hashes depend on them. */
 export function sortedRepeats(reader: Reader, node: ComposeNode, path: string): readonly string[] {
   return reader.texts(node, path).toSorted();
 }
@@ -50,12 +56,12 @@ export function boolOf(reader: Reader, node: ComposeNode, path: string): boolean
   return reader.bool(node, path);
 }
 
-/** What is off unless it is on: saying so means nothing else than saying nothing. */
+/** Reads a flag that is off by default. `false` becomes undefined, so it gives the same spec as an absent key. */
 export function switchOf(reader: Reader, node: ComposeNode, path: string): boolean | undefined {
   return reader.bool(node, path) === true || undefined;
 }
 
-/** Milliseconds. */
+/** Returns milliseconds. */
 export function durationOf(reader: Reader, node: ComposeNode, path: string): number | undefined {
   return reader.duration(node, path);
 }
@@ -76,7 +82,10 @@ export function wholeNumber(min: number, max: number): Read<number> {
   return (reader, node, path) => reader.number(node, path, { min, max, whole: true });
 }
 
-/** Tasks run where there is room, so one cannot count on another's container being on the same node. */
+/**
+ * Reads a namespace mode. Sharing a namespace with another container is rejected, because that container may run on
+ * another node.
+ */
 export function namespaceOf(words: readonly string[]): Read<string> {
   return (reader, node, path) => {
     const text = reader.text(node, path);
@@ -91,7 +100,7 @@ export function namespaceOf(words: readonly string[]): Read<string> {
   };
 }
 
-/** Microseconds as a number, or a duration with a unit; -1 means no limit. */
+/** Accepts a number of microseconds, or a duration with a unit. -1 means no limit. */
 export function readMicros(reader: Reader, node: ComposeNode, path: string): number | undefined {
   const text = reader.text(node, path);
   if (text === undefined) return undefined;
@@ -163,7 +172,7 @@ export function readRules(reader: Reader, node: ComposeNode, path: string): read
   return texts;
 }
 
-/** "name:address", whichever form it was written in. */
+/** Returns "name:address" strings for both the list and the mapping syntax. */
 export function readExtraHosts(reader: Reader, node: ComposeNode, path: string): readonly string[] | undefined {
   const pairs =
     node.kind === "map"

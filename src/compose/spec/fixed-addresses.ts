@@ -1,11 +1,12 @@
-// ipv4_address and ipv6_address: davit gives the addresses, which harms nobody as long as nothing counts on the one that is written. So a file that
-// names it in another place, as a DNS server say, is refused. Pure.
+// Checks `ipv4_address` and `ipv6_address`. davit ignores them and assigns addresses itself, which is harmless unless
+// something relies on the fixed address. So a file that uses the address elsewhere, for example as a DNS server, is
+// rejected. Pure.
 
 import { type ComposeNode, get, type MapNode, type ScalarNode } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 const KEYS = ["ipv4_address", "ipv6_address"] as const;
-/** What may be an address inside a text: 172.20.0.2#5053, http://[fd00::2]/. */
+/** Matches possible IP addresses inside a string: 172.20.0.2#5053, http://[fd00::2]/. */
 const ADDRESSES = /\d+(?:\.\d+){3}|[\da-f]*:[\da-f:]+/gi;
 
 export function checkFixedAddresses(

@@ -1,11 +1,15 @@
-// healthcheck: and x-davit.health to a health spec. A check by HTTP or TCP goes before a command, because it was written for davit. Pure.
+// Reads `healthcheck` and `x-davit.health` into a health spec. A probe in `x-davit.health` takes precedence over a
+// `healthcheck` command, because it was written for davit. Pure.
 
 import { HEALTH_TIMES, type HealthSpec, type HealthTime, type Probe } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { readProbe } from "../x-davit/health.ts";
 
-/** As Docker's, but quicker to notice a start: a probe a second costs little while nothing is served yet. */
+/**
+ * Docker's defaults, except for a shorter start interval. One probe per second costs little while the task serves no
+ * traffic.
+ */
 const DEFAULTS = {
   intervalMs: 30_000,
   timeoutMs: 30_000,
@@ -13,7 +17,7 @@ const DEFAULTS = {
   startPeriodMs: 0,
   startIntervalMs: 1_000,
 } as const;
-/** For checks by davit's own probes, which are cheap. */
+/** Defaults for davit's built-in probes, which are cheap enough to run more often. */
 const PROBE_DEFAULTS = {
   intervalMs: 5_000,
   timeoutMs: 3_000,
@@ -24,7 +28,7 @@ const PROBE_DEFAULTS = {
 
 export type ReadHealth = {
   readonly health: HealthSpec;
-  /** What is written for the image's own check; absent: nothing. */
+  /** The timing options that the file sets for the image's HEALTHCHECK. Absent if it sets none. */
   readonly imageCheck?: readonly HealthTime[];
 };
 
@@ -61,7 +65,7 @@ function readTimes(reader: Reader, node: ComposeNode | undefined, path: string):
   return Object.fromEntries(Object.entries(times).filter(([, value]) => value !== undefined));
 }
 
-/** 0 means the default, as for the engine. */
+/** As in Docker, 0 means the default. */
 function positive(reader: Reader, node: ComposeNode | undefined, path: string): number | undefined {
   const value = reader.duration(node, path) || undefined;
   if (value === undefined || node === undefined || value >= 100) return value;

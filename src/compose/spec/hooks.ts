@@ -1,4 +1,4 @@
-// post_start and pre_stop to hooks. Pure.
+// Reads `post_start` and `pre_stop` into lifecycle hooks. Pure.
 
 import type { Hook } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, written } from "../tree/node.ts";
@@ -6,7 +6,7 @@ import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
 import { readWords } from "./words.ts";
 
-/** Undefined when there are none. `environment`: for entries without a value. */
+/** Returns undefined when there are no hooks. Variables without a value are looked up in `environment`. */
 export function readHooks(
   reader: Reader,
   node: ComposeNode | undefined,

@@ -1,15 +1,15 @@
-// links: another name for a service, which the linking one alone has, and an order of their starts. container_name is a name for everyone: what
-// two services claim is told here. Pure.
+// Reads `links`. A link sets the start order and gives the target an alias that only the linking service can resolve.
+// Also warns about conflicts in `container_name`, which is an alias for all services. Pure.
 
 import type { ServiceLink } from "../../core/model/service-spec.ts";
 import { get, type MapNode } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
-/** By key of a service what it links to, by keys: `name` is what it calls that service. */
+/** The links of each service, by service key. In a link, `service` is the key of the target and `name` is its alias. */
 export type Links = ReadonlyMap<string, readonly ServiceLink[]>;
 type Services = readonly (readonly [string, MapNode])[];
 
-/** `active`: the services that the chosen profiles leave; `all`: every one in the file. */
+/** `active` holds the services that the selected profiles enable; `all` holds every service in the file. */
 export function readLinks(reader: Reader, active: Services, all: ReadonlySet<string>): Links {
   checkContainerNames(reader, active, all);
   return new Map(
@@ -30,8 +30,8 @@ export function readLinks(reader: Reader, active: Services, all: ReadonlySet<str
 }
 
 /**
- * By key of a service those that start first because it links to them. Links in a circle set no order, where Compose refuses the file.
- * `edges`: what comes first by depends_on.
+ * Returns the dependencies that links add, by service key. `edges` holds those from `depends_on`. Circular links set no
+ * start order, whereas Docker Compose rejects the file.
  */
 export function linkedFirst(
   reader: Reader,
@@ -58,7 +58,7 @@ export function linkedFirst(
   return new Map([...linked].map(([key, list]) => [key, circular.has(key) ? [] : list]));
 }
 
-/** Whether a way from a service leads back to it. */
+/** Checks whether the graph has a path from `start` back to `start`. */
 export function reaches(edges: ReadonlyMap<string, readonly string[]>, start: string): boolean {
   const seen = new Set<string>();
   const open = [...(edges.get(start) ?? [])];
@@ -71,7 +71,9 @@ export function reaches(edges: ReadonlyMap<string, readonly string[]>, start: st
   return false;
 }
 
-/** Compose refuses two containers of one name. Here it is a name on the network, which two may have. */
+/**
+ * Docker Compose rejects duplicate container names. In davit they are only DNS names, so a duplicate gives a warning.
+ */
 function checkContainerNames(reader: Reader, active: Services, all: ReadonlySet<string>): void {
   const owners = new Map<string, string>();
   for (const [key, service] of active) {

@@ -1,5 +1,5 @@
-// What services mount from the machine where the command runs. Nodes have none of it, so davit does what comes closest: files travel with the
-// stack, and a folder that containers write to becomes a volume of the stack. Pure but for the disk that it reads.
+// Converts bind mounts of paths on the machine where the command runs, which the nodes do not have. Files and read-only
+// folders are sent with the stack. A folder that containers write to becomes a volume. Pure except for reading files.
 
 import { posix } from "node:path";
 import { FOLDER_ITSELF, type FolderEntry } from "../../core/model/folder-contents.ts";
@@ -12,60 +12,63 @@ import { type Configs, TOO_LARGE } from "./configs.ts";
 import type { Reader } from "./reader.ts";
 import { nameVolume, type VolumeNames } from "./volumes.ts";
 
-/** `app.conf`, `init.sql`: what has such a name inside the container is hardly a folder. */
+/** Matches targets such as `app.conf` or `init.sql`, which are unlikely to be folders. */
 const FILE_NAME = /[^.]\.[a-z][a-z0-9]{1,5}$/i;
 
 const EMPTY: FolderEntry = { kind: "directory", path: FOLDER_ITSELF, mode: 0o555 };
-/** Paths that a warning names. */
+/** The maximum number of paths listed in a warning. */
 const SHOWN = 5;
 
 export type LocalMount = {
-  /** Relative, at home (~), or absolute where it was written with this machine's ${PWD} or ${HOME}. */
+  /** A relative path, a path that starts with ~, or an absolute path built from the local ${PWD} or ${HOME}. */
   readonly source: string;
   readonly target: string;
   readonly readOnly: boolean;
-  /** `create_host_path: false`. */
+  /** True for `create_host_path: false`. */
   readonly mustExist: boolean;
-  /** The declared volume that has the folder as its device; absent: none has. */
+  /** The declared volume whose `device` is this folder, if there is one. */
   readonly volume?: VolumeSpec;
 };
 
 type Folder = Omit<LocalMount, "mustExist"> & {
   readonly at: Place;
   readonly path: string;
-  /** Its path as the stack remembers it. */
+  /** The normalized path, as stored in the stack. */
   readonly folder: string;
 };
 
-/** Whether a stack has a volume for a folder already, or one of this name that the file declares with the folder as its device. */
+/**
+ * Checks whether the deployed stack already has a volume for a folder. `volume` names the declared volume whose
+ * `device` is the folder; it counts too.
+ */
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 
 export type LocalInput = VolumeNames & {
   readonly reader: Reader;
   readonly read: ReadFile;
-  /** The project's directory, absolute. */
+  /** The absolute project directory. */
   readonly directory: string;
-  /** What ~ stands for. */
+  /** The home directory, used to expand ~. */
   readonly home: string | undefined;
   readonly configs: Configs;
-  /** Undefined: no stack has any. */
+  /** If undefined, no folder has a volume yet. */
   readonly hasVolume: HasVolume | undefined;
 };
 
 export class LocalMounts {
   readonly #input: LocalInput;
-  /** By the folder's path. */
+  /** Volumes by folder path. */
   readonly #volumes = new Map<string, VolumeSpec>();
-  /** Folders that a container writes to, whichever services are chosen. */
+  /** Folders that any service mounts writable, including services of inactive profiles. */
   readonly #written: ReadonlySet<string>;
 
-  /** `writable`: sources of this machine that any service of the file mounts without :ro. */
+  /** `writable` lists the local paths that any service in the file mounts without :ro. */
   constructor(input: LocalInput, writable: readonly string[]) {
     this.#input = input;
     this.#written = new Set(writable.map((source) => this.#folderAt(source)));
   }
 
-  /** Volumes that stand for folders of this machine. */
+  /** The volumes that replace local folders. */
   get volumes(): readonly VolumeSpec[] {
     return [...this.#volumes.values()];
   }
@@ -73,7 +76,7 @@ export class LocalMounts {
   read(at: Place, path: string, mount: LocalMount): Mount | undefined {
     const { reader, read, directory, home, configs } = this.#input;
     const { target, readOnly, mustExist, volume } = mount;
-    // the same for everyone, wherever the project is on their disks
+    // Make the path relative, so that the spec does not depend on where the project is checked out.
     const source = mount.source.startsWith(`${directory}/`) ? `.${mount.source.slice(directory.length)}` : mount.source;
     const content = read(absolutePath(source, directory, home));
     const folder = { ...mount, at, path, source, folder: this.#folderAt(source) };
@@ -100,7 +103,10 @@ export class LocalMounts {
     }
   }
 
-  /** A folder that no container writes to follows the one here; else it is a volume, which begins with what is here. */
+  /**
+   * A folder that no container writes to is copied at each deploy. Any other folder becomes a volume that is
+   * initialized with the local files.
+   */
   #mountFolder(mount: Folder, contents: (() => FolderContents) | undefined): Mount | undefined {
     const { hasVolume, stack } = this.#input;
     this.#warnOfOuter(mount);
@@ -112,7 +118,10 @@ export class LocalMounts {
     return this.#mountFiles(mount, entries);
   }
 
-  /** A folder inside one that is a volume: here its files are in both, there they are not. */
+  /**
+   * Warns about a folder inside another folder that becomes a volume. Locally the two share files; on the nodes they do
+   * not.
+   */
   #warnOfOuter({ at, path, source, folder }: Folder): void {
     const outer = [...this.#written].find(
       (written) => written !== folder && folder.startsWith(written.endsWith("/") ? written : `${written}/`),
@@ -125,7 +134,10 @@ export class LocalMounts {
       );
   }
 
-  /** What travels of a folder. Undefined when that is nothing, which is said. */
+  /**
+   * Returns the entries to send to the nodes. If the folder is too large or unreadable, reports a problem and returns
+   * undefined.
+   */
   #entriesOf(mount: Folder, found: FolderContents, isWritten: boolean): readonly FolderEntry[] | undefined {
     const { reader } = this.#input;
     const { at, path, source, folder } = mount;
@@ -175,7 +187,7 @@ export class LocalMounts {
     return { kind: "volume", volume: name, target, readOnly };
   }
 
-  /** One name for one folder, however it was written: `./data`, `../shared`, `~/data`. */
+  /** Normalizes a folder path, so that all spellings give the same name: `./data`, `../shared`, `~/data`. */
   #folderAt(source: string): string {
     const { directory, home } = this.#input;
     const path = absolutePath(source, directory, home);
@@ -209,7 +221,10 @@ function fileHint(target: string): string {
   return FILE_NAME.test(target) ? "; if it should be a file, create it and deploy again" : "";
 }
 
-/** Whoever deploys, the same files are the same folder: so they belong to root, and everyone may read them, as configs. */
+/**
+ * Makes an entry owned by root and world-readable, like a config. The result then does not depend on which user
+ * deploys.
+ */
 function readable(entry: FolderEntry): FolderEntry {
   if (entry.kind === "link") return entry;
   const { uid: _uid, gid: _gid, ...rest } = entry;

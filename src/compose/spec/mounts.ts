@@ -1,5 +1,5 @@
-// Volumes of a service, short and long syntax, and tmpfs, to mounts. A path that is not absolute is of the user's machine and not of the node:
-// local-mounts.ts says what becomes of it. Pure.
+// Reads the `volumes` of a service (short and long syntax) and its `tmpfs` into mounts. A path that is not absolute
+// refers to the user's machine, not to the node; local-mounts.ts handles it. Pure.
 
 import { posix } from "node:path";
 import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";
@@ -20,13 +20,13 @@ export type MountContext = {
   readonly volumes: DeclaredVolumes;
   readonly localMounts: LocalMounts;
   readonly unnamedVolumes: UnnamedVolumes;
-  /** The service's key in the file. */
+  /** The key of the service in the Compose file. */
   readonly service: string;
 };
 
 type Written = {
   readonly source: string;
-  /** Written with this machine's ${PWD} or ${HOME}, so that it is no path of a node. */
+  /** The source uses the local ${PWD} or ${HOME}, so it is not a path on a node. */
   readonly isHere: boolean;
   readonly target: string;
   readonly readOnly: boolean;
@@ -36,7 +36,7 @@ type Written = {
   readonly propagation?: string;
 };
 
-/** All mounts of `volumes:`. */
+/** Reads the `volumes` key of a service. */
 export function readMounts(context: MountContext, node: ComposeNode | undefined, path: string): readonly Mount[] {
   return context.reader.list(node, path).flatMap((item, at) => {
     const where = `${path}[${at}]`;
@@ -44,7 +44,7 @@ export function readMounts(context: MountContext, node: ComposeNode | undefined,
   });
 }
 
-/** Sources on this machine that services of a file mount and may write to; what is wrong with them is said where they are read. */
+/** Returns the local paths that any service mounts writable. Invalid mounts are reported later, by `readMounts`. */
 export function writableSources(root: MapNode): readonly string[] {
   const services = get(root, "services");
   if (services?.kind !== "map") return [];
@@ -69,7 +69,7 @@ function isLocal(source: string, node: ComposeNode): boolean {
   return !source.startsWith("/") || isOfThisMachine(node);
 }
 
-/** In the long syntax a name alone is a path as well. */
+/** In the long syntax, the source of a bind mount is a relative path even without a leading "./". */
 function bindSource(source: string): string {
   return /^[./~]/.test(source) ? source : `./${source}`;
 }
@@ -157,7 +157,7 @@ function mountOf(context: MountContext, node: ComposeNode, path: string, mount: 
   return found?.kind === "volume" ? { ...found, ...options } : found;
 }
 
-/** "/data/" is "/data": two mounts there cannot both be. */
+/** Normalizes "/data/" to "/data", so that duplicate targets are detected. */
 function normalTarget(target: string): string {
   return target.startsWith("/") ? posix.resolve(target) : target;
 }
@@ -247,16 +247,16 @@ function tmpfsOf(
   };
 }
 
-/** What the engine gives to every tmpfs. */
+/** The flags that the engine sets on every tmpfs. */
 const TMPFS_DEFAULTS: ReadonlySet<string> = new Set(["defaults", "rw", "noexec", "nosuid", "nodev"]);
-/** The other flags that it takes. */
+/** The other flags that the engine accepts. */
 const TMPFS_FLAGS: ReadonlySet<string> = new Set(
   `ro suid dev exec sync async dirsync remount mand nomand atime noatime diratime nodiratime relatime norelatime strictatime
   nostrictatime bind rbind unbindable runbindable private rprivate shared rshared slave rslave`.split(/\s+/),
 );
 const TMPFS_VALUES = /^([ug]id=\d+|nr_(inodes|blocks)=\d+[kmg]?|mpol=[\w:=-]+|size=\d+%)$/i;
 
-/** "/run", "/tmp:size=64m,mode=1777,exec". */
+/** Reads entries such as "/run" or "/tmp:size=64m,mode=1777,exec". */
 export function readTmpfs(reader: Reader, node: ComposeNode | undefined, path: string): readonly TmpfsMount[] {
   return reader.texts(node, path).flatMap((text) => {
     const mount = parseTmpfs(text);
@@ -265,7 +265,7 @@ export function readTmpfs(reader: Reader, node: ComposeNode | undefined, path: s
   });
 }
 
-/** The mount, or what is wrong with its text. */
+/** Returns the mount or an error message. */
 function parseTmpfs(text: string): TmpfsMount | string {
   const [target = "", written = ""] = text.split(":");
   if (!target.startsWith("/")) return `'${text}' is not an absolute path inside the container`;
@@ -283,7 +283,7 @@ function parseTmpfs(text: string): TmpfsMount | string {
     else return `'${option}' is not a tmpfs option: use size, mode, uid, gid, exec, ro and others`;
     if ((name === "size" ? sizeBytes : mode) === undefined) return `'${option}' cannot be read`;
   }
-  // of contrary flags the later one counts, so all are kept as soon as one says something new
+  // Of two opposite flags the later one wins, so keep all flags if any of them is not a default.
   const isUsual = options.every((option) => TMPFS_DEFAULTS.has(option));
   return tmpfsOf(normalTarget(target), sizeBytes, mode, isUsual ? [] : options);
 }

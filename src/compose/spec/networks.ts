@@ -1,4 +1,4 @@
-// Networks: those of the file, and what a service joins. Pure.
+// Reads the top-level `networks` of a Compose file and the networks that each service joins. Pure.
 
 import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "../../core/model/service-spec.ts";
 import { get, type MapNode, type Place, written } from "../tree/node.ts";
@@ -8,7 +8,7 @@ import { named, type Reader } from "./reader.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 
-/** The file's networks by their keys, with the default one and those that `chosen` services name in network_mode. */
+/** Returns the networks by key. Includes the default network and those that active services name in `network_mode`. */
 export function readNetworks(
   reader: Reader,
   root: MapNode,
@@ -50,7 +50,10 @@ export function readNetworks(
   return networks;
 }
 
-/** `networks:` of a service; the default network without it. `nameOf`: a declared network's full name; `known`: all keys. */
+/**
+ * Reads the `networks` key of a service. Without it, the service joins the default network. `nameOf` returns the full
+ * name of a declared network.
+ */
 export function readAttachments(
   reader: Reader,
   service: MapNode,
@@ -86,14 +89,14 @@ function attachment(network: string | undefined, aliases: readonly string[]): Ne
   return network === undefined ? [] : [{ network, aliases: [...new Set(aliases)].sort() }];
 }
 
-/** `network_mode` with the name of a network: the service is on that one alone. */
+/** Returns the network that `network_mode` names, if any. The service then joins only that network. */
 function networkOfMode(service: MapNode): string | undefined {
   const node = get(service, "network_mode");
   const text = node?.kind === "scalar" ? node.text : "";
   return /^[a-zA-Z0-9][\w.-]*$/.test(text) && !MODES.some((mode) => mode === text) ? text : undefined;
 }
 
-/** `network_mode:` of a service; undefined for an address of its own on the node's bridge. */
+/** Reads `network_mode`. Undefined means the default: the container gets its own address on the node's bridge. */
 export function readNetworkMode(reader: Reader, service: MapNode, path: string): ContainerSpec["networkMode"] {
   const node = get(service, "network_mode");
   const text = reader.text(node, `${path}.network_mode`);

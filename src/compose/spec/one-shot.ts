@@ -1,15 +1,16 @@
-// Services that may be meant to run once. Without `restart:` Docker Compose never starts a container again, and davit always does. Most services
-// without it are servers, so the deploy warns only of those that look like a setup or a migration. Pure.
+// Warns about services that are probably meant to run once. Without `restart:`, Docker Compose never restarts a
+// container, but davit always does. Most such services are servers, so only those that look like a setup or migration
+// script get a warning. Pure.
 
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
-/** Keys of services that keep running. */
+/** Keys that indicate a long-running service. */
 const OF_SERVERS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;
 const OF_SERVERS_DEPLOY = ["mode", "replicas", "restart_policy", "update_config"] as const;
 
-/** Warns of services that may be meant to run once. `services`: the specs of `chosen`, in the same order. */
+/** `services` holds the specs of `active`, in the same order. */
 export function warnOfOneShots(
   reader: Reader,
   chosen: readonly (readonly [string, MapNode])[],
@@ -34,7 +35,7 @@ export function warnOfOneShots(
   }
 }
 
-/** `sh -c "migrate && seed"`: setups are seldom written in another way. */
+/** Detects commands like `sh -c "migrate && seed"`, the usual form of a setup script. */
 function runsScript({ template }: ServiceSpec): boolean {
   const { entrypoint = [], command = [] } = template.container;
   return [...entrypoint, ...command].includes("-c");

@@ -1,5 +1,5 @@
-// Ports of a service, short and long syntax, to port specs. A range of host ports for one container port means that each task takes a
-// free one of it; equal ranges on both sides mean pairs. Pure.
+// Reads the `ports` of a service (short and long syntax) into port specs. A range of host ports for one container port
+// means that one free port of the range is used. Two ranges of equal length are mapped pairwise. Pure.
 
 import { hostIpProblem } from "../../core/model/published-port.ts";
 import type { PortSpec } from "../../core/model/service-spec.ts";
@@ -8,10 +8,13 @@ import type { Reader } from "./reader.ts";
 import { parsePortText } from "../tree/port-text.ts";
 import { parsePortRange, type PortRange } from "./values.ts";
 
-/** Where a port without a host port is published, as Swarm does. */
+/** The range from which a host port is picked when none is given, as in Swarm. */
 export const CHOSEN_PORTS: PortRange = { from: 30_000, to: 32_767 };
 
-/** Of one service: each is a record for every task, and a rule on its node. What needs thousands needs the node's network. */
+/**
+ * Limit per service, because each port needs a record per task and a rule on its node. A service that needs thousands
+ * should use host networking.
+ */
 const MAX_PORTS = 1_000;
 
 type Parsed = {
@@ -23,7 +26,7 @@ type Parsed = {
   readonly names: readonly string[];
 };
 
-/** What can be part of a host name: `_web-api._tcp.shop`. */
+/** Matches port names that are valid in a DNS name: `_web-api._tcp.shop`. */
 const PORT_NAME = /^[a-z0-9]([a-z0-9-]{0,60}[a-z0-9])?$/;
 
 export function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly PortSpec[] {
@@ -45,7 +48,7 @@ export function readPorts(reader: Reader, node: ComposeNode | undefined, path: s
       );
     return expand(reader, item, where, parsed);
   });
-  // the same one twice is one
+  // Remove duplicates.
   return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
 }
 
@@ -90,7 +93,10 @@ function readLong(reader: Reader, map: MapNode, path: string): Parsed | undefine
   };
 }
 
-/** Its own name, and that of what is spoken there; what is no part of a host name is for people only. */
+/**
+ * Returns `name` and `app_protocol` as names for SRV records. Values that are not valid DNS labels are only
+ * documentation and are dropped.
+ */
 function readNames(reader: Reader, map: MapNode, path: string): readonly string[] {
   const given = [
     reader.text(get(map, "name"), `${path}.name`),

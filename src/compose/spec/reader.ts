@@ -1,5 +1,5 @@
-// Reads values out of a tree and notes what is wrong with them. A reader never throws: it notes the problem with its place and gives
-// what lets the reading go on, so that all problems of a file come at once.
+// Reads typed values from a Compose tree and collects problems and warnings with their locations. It never throws: it
+// records the problem and returns a fallback, so that all problems of a file are reported together.
 
 import { nearest } from "../../core/model/nearest.ts";
 import type { KnownKeys } from "../keys/verdict.ts";
@@ -7,14 +7,17 @@ import { type ComposeNode, type MapEntry, type MapNode, type Place, type Problem
 import { parseBytes, parseDuration } from "./values.ts";
 
 const EXTENSION = "x-davit";
-/** Mappings that may have davit's own keys. */
+/** The mappings in which the x-davit key is allowed. */
 const OWN_PLACES: ReadonlySet<string> = new Set(["", "services.*", "volumes.*", "secrets.*"]);
-/** A file with more faults than that is no file with slips: what was meant is then not looked for, which is what takes time. */
+/**
+ * Above this number of problems, the slow search for "did you mean" suggestions is skipped. Such a file has more than
+ * typos.
+ */
 const MAX_SLIPS = 1_000;
-/** All keys of a mapping are told if they are no more than that, else the first few. */
+/** A message lists all valid keys if there are at most this many. Otherwise it lists only the first few. */
 const MAX_NAMES = 32;
 const SOME_NAMES = 12;
-/** A key with a meaning in more places says nothing of what was meant. */
+/** A key that is valid at more nested paths than this gives no useful suggestion. */
 const MAX_PLACES = 3;
 
 export class Reader {
@@ -35,7 +38,7 @@ export class Reader {
     this.warnings.push({ at, path, message });
   }
 
-  /** A mapping; nothing for an empty value. */
+  /** Reads a mapping. Returns undefined for an empty value. */
   map(node: ComposeNode | undefined, path: string): MapNode | undefined {
     if (node === undefined || written(node) === undefined) return undefined;
     return node.kind === "map"
@@ -50,7 +53,7 @@ export class Reader {
     return [];
   }
 
-  /** A text; numbers and booleans as they are written. */
+  /** Reads a string. Numbers and booleans are returned as text. */
   text(node: ComposeNode | undefined, path: string): string | undefined {
     if (node === undefined || written(node) === undefined) return undefined;
     return node.kind === "scalar" ? node.text : this.problem(node.at, path, `must be a string, not ${show(node)}`);
@@ -88,7 +91,7 @@ export class Reader {
     return value;
   }
 
-  /** Permission bits, written in octal: 0444, 0o444. */
+  /** Reads permission bits in octal: 0444, 0o444. */
   mode(node: ComposeNode | undefined, path: string): number | undefined {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
@@ -98,7 +101,7 @@ export class Reader {
     return this.problem(node.at, path, `'${text}' is not a mode in octal, such as 0444${hint}`);
   }
 
-  /** Milliseconds. */
+  /** Returns milliseconds. */
   duration(node: ComposeNode | undefined, path: string): number | undefined {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
@@ -115,10 +118,10 @@ export class Reader {
     );
   }
 
-  /** One of some words. */
+  /** Reads a string that must be one of `choices`. */
   word<Word extends string>(node: ComposeNode | undefined, path: string, words: readonly Word[]): Word | undefined {
     const text = this.text(node, path);
-    // nothing, as a variable that is not set leaves it
+    // An empty string, which an unset variable produces, counts as absent.
     if (text === undefined || text === "" || node === undefined) return undefined;
     return (
       words.find((word) => word === text) ?? this.problem(node.at, path, `'${text}' is not one of ${words.join(", ")}`)
@@ -130,7 +133,7 @@ export class Reader {
     return items.flatMap((item, at) => this.text(item, `${path}[${at}]`) ?? []);
   }
 
-  /** A mapping of texts, or a list of NAME=value; names without a value come as null. */
+  /** Reads a mapping of strings or a list of NAME=value. A name without a value maps to null. */
   pairs(node: ComposeNode | undefined, path: string, separator = "="): ReadonlyMap<string, string | null> {
     const pairs = new Map<string, string | null>();
     if (node === undefined || written(node) === undefined) return pairs;
@@ -154,19 +157,19 @@ export class Reader {
     return pairs;
   }
 
-  /** A mapping of texts, or a list of NAME=value, as a plain object; a name without a value has an empty one. */
+  /** Like `pairs`, but returns a plain object. A name without a value maps to an empty string. */
   textMap(node: ComposeNode | undefined, path: string): Readonly<Record<string, string>> {
     return Object.fromEntries([...this.pairs(node, path)].map(([name, value]) => [name, value ?? ""]));
   }
 
-  /** A mapping whose keys are those that the tables have under `pattern`; complains about all others. */
+  /** Reads a mapping and checks its keys against the rows of the key table under `pattern`. */
   section(node: ComposeNode | undefined, path: string, pattern: string): MapNode | undefined {
     const map = this.map(node, path);
     if (map !== undefined) this.keys(map, path, pattern);
     return map;
   }
 
-  /** Complains about keys that are not in the tables, not yet done or refused. Keys that begin with x- are the file's own. */
+  /** Reports keys that are unknown, unsupported or ignored. Keys that start with x- are extension fields. */
   keys(map: MapNode, path: string, pattern: string): void {
     const known = this.#known.at(pattern);
     for (const [key, { keyAt }] of map.entries) {
@@ -184,7 +187,7 @@ export class Reader {
     }
   }
 
-  /** The end of a sentence about a name that is not there: "; did you mean web?", or nothing. */
+  /** Returns a suffix for a message about an unknown name: "; did you mean web?", or an empty string. */
   near(name: string, known: Iterable<string>): string {
     const lower = name.toLowerCase();
     const names = [...known];
@@ -193,7 +196,7 @@ export class Reader {
     return near === undefined ? "" : `; did you mean ${near}?`;
   }
 
-  /** Fields of the file's own mean nothing to davit; one that should have meant something must not be passed over. */
+  /** davit ignores user-defined x- keys, but reports a misplaced or misspelled x-davit. */
   #checkOwn(at: Place, path: string, key: string, isPlace: boolean): void {
     const where = path === "" ? key : `${path}.${key}`;
     if (key === EXTENSION) {
@@ -212,7 +215,10 @@ export class Reader {
     return this.problems.length <= MAX_SLIPS;
   }
 
-  /** `pattern`: the mapping's place in the tables, if it has one: a key may have been meant for a mapping below it, or around it. */
+  /**
+   * Reports an unknown key. `pattern` is the mapping's path in the key table; with it, keys at the wrong nesting level
+   * are detected too.
+   */
   unknown(at: Place, path: string, key: string, known: readonly string[], pattern?: string): undefined {
     const meant = this.#hasOnlySlips ? meantBy(key, known, pattern, this.#known) : undefined;
     const around =
@@ -223,7 +229,10 @@ export class Reader {
   }
 }
 
-/** A name that is exact below the mapping is a better guess than one that is two letters away in it. */
+/**
+ * Guesses the intended key. An exact match in a nested mapping is preferred to a key at this level that differs by two
+ * letters.
+ */
 function meantBy(
   key: string,
   known: readonly string[],
@@ -236,7 +245,10 @@ function meantBy(
   return below.length > 0 && below.length <= MAX_PLACES ? either(below) : nearest(key, known);
 }
 
-/** The path of a key one level too deep: `services.web.ports` for `services.web.deploy.ports`. */
+/**
+ * Returns the correct path for a key that is nested one level too deep: `services.web.ports` for
+ * `services.web.deploy.ports`.
+ */
 function placeAround(path: string, key: string, pattern: string, all: KnownKeys): string | undefined {
   const cut = pattern.lastIndexOf(".");
   const end = `${pattern.slice(Math.max(0, cut))}.${key}`;
@@ -244,7 +256,7 @@ function placeAround(path: string, key: string, pattern: string, all: KnownKeys)
   return isOne ? `${path.slice(0, -end.length)}.${key}` : undefined;
 }
 
-/** "a, b or c". */
+/** Formats names as "a, b or c". */
 function either(names: readonly string[]): string {
   const last = names.at(-1) ?? "";
   return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} or ${last}`;
@@ -254,7 +266,7 @@ function shortened(names: readonly string[]): string {
   return names.length > MAX_NAMES ? `${names.slice(0, SOME_NAMES).join(", ")}, …` : names.join(", ");
 }
 
-/** The entries of a mapping of names, but not the file's own that begin with x-. */
+/** Returns the entries of a mapping without the extension fields (x-…). */
 export function named(map: MapNode | undefined): readonly (readonly [string, MapEntry])[] {
   return [...(map?.entries ?? [])].filter(([key]) => !key.startsWith("x-"));
 }

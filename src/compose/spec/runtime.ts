@@ -1,4 +1,5 @@
-// Options of the engine. Nearly all are one key each, and read by its row; only devices that drivers provide stand in two places. Pure.
+// Reads the options that are passed to the container engine. Each maps to one key and is read through its row in the
+// key table. Only device requests come from two keys. Pure.
 
 import type { RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow } from "../keys/row.ts";
@@ -7,7 +8,7 @@ import { readDeviceRequests } from "./device-requests.ts";
 import { readFields } from "./fields.ts";
 import type { Reader } from "./reader.ts";
 
-/** `rows`: of the keys of a service. */
+/** `rows` holds the key table rows of the service keys. */
 export function readRuntime(
   reader: Reader,
   rows: ReadonlyMap<string, KeyRow>,
@@ -20,7 +21,7 @@ export function readRuntime(
   return { ...options, ...(deviceRequests === undefined ? {} : { deviceRequests }) };
 }
 
-/** davit's packet rules keep containers away from programs of their node. */
+/** Warns about host-gateway, because davit's firewall rules block containers from reaching programs on their node. */
 function warnOfHostGateway(reader: Reader, service: MapNode, path: string): void {
   const hosts = service.entries.get("extra_hosts");
   const mode = get(service, "network_mode");

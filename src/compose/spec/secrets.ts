@@ -1,5 +1,5 @@
-// Secrets: where their values come from at the top level, and where services have them. Files and variables are read here; what a command prints, or
-// an encrypted file holds, is found out when the stack is deployed. Only secrets that a service uses are looked at.
+// Reads the top-level `secrets` and their uses in services. Values from files and variables are read here; commands run
+// and files are decrypted later, at deploy time. Only secrets that a service uses are read.
 
 import type { SecretMount } from "../../core/model/mounts.ts";
 import { secretFault } from "../../core/model/secret.ts";
@@ -13,20 +13,20 @@ import { readWords } from "./words.ts";
 
 const FOLDER = "/run/secrets/";
 const READABLE = 0o444;
-/** Nobody writes to a secret: as Compose says, these bits are ignored. */
+/** Secrets are never writable. The Compose specification says to ignore these bits. */
 const WRITABLE = 0o222;
 const SOURCES = ["file", "environment", "x-davit"] as const;
 
 /** A program that decrypts a file. */
 export type Decrypter = "age" | "sops";
 
-/** A secret of the stack's own. */
+/** A secret that the stack defines itself (not an external one), with the source of its value. */
 export type SecretSource = {
-  /** Full name in the cluster. */
+  /** The full name in the cluster. */
   readonly name: string;
   readonly labels: Labels;
   readonly at: Place;
-  /** `secrets.db` */
+  /** The path in the Compose file, such as `secrets.db`. */
   readonly path: string;
   readonly from:
     | { readonly kind: "value"; readonly bytes: Uint8Array }
@@ -36,12 +36,12 @@ export type SecretSource = {
 
 type Declared = { readonly keyAt: Place; readonly map: MapNode | undefined };
 
-/** What a stack's secrets are, and which of them its services use. */
+/** Holds the declared secrets of a stack and tracks which of them the services use. */
 export class Secrets {
   readonly #input: Omit<ConfigInput, "hash">;
   readonly #stack: string;
   readonly #declared = new Map<string, Declared>();
-  /** Full names by key; undefined: what is wrong with it was said. */
+  /** Full names by key. Undefined means that the secret is invalid and the problem was already reported. */
   readonly #names = new Map<string, string | undefined>();
   readonly #sources = new Map<string, SecretSource>();
 
@@ -56,18 +56,18 @@ export class Secrets {
     }
   }
 
-  /** Sources of the stack's own secrets that services use, by name. */
+  /** The sources of the non-external secrets that services use, sorted by name. */
   get used(): readonly SecretSource[] {
     return [...this.#sources.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** `secrets:` of a service. */
+  /** Reads the `secrets` key of a service. */
   readMounts(node: ComposeNode | undefined, path: string): readonly SecretMount[] {
     const { reader } = this.#input;
     return reader.list(node, path).flatMap((item, at) => this.#readMount(item, `${path}[${at}]`) ?? []);
   }
 
-  /** `x-davit.secret_env` of a service, whose other variables are `env`. */
+  /** Reads `x-davit.secret_env` of a service. `env` holds its other variables. */
   readVariables(
     node: ComposeNode | undefined,
     path: string,
@@ -108,7 +108,7 @@ export class Secrets {
     };
   }
 
-  /** The full name of a secret that a service uses; undefined if something is wrong with it, which is said. */
+  /** Marks a secret as used and returns its full name. If it is invalid, reports a problem and returns undefined. */
   #use(at: Place, path: string, key: string): string | undefined {
     const declared = this.#declared.get(key);
     if (declared === undefined) {
@@ -180,11 +180,11 @@ export class Secrets {
 }
 
 const AGE = ["age-encryption.org/v1\n", "-----BEGIN AGE ENCRYPTED FILE-----"];
-/** Any value that SOPS has encrypted, and what it writes of itself into files of each format. */
+/** A SOPS file contains an encrypted value and a metadata section, whose syntax depends on the file format. */
 const SOPS_VALUE = "ENC[AES256_GCM,data:";
 const SOPS_ITSELF = /^sops:|^sops_version=|^\[sops\]|"sops": ?\{/m;
 
-/** The program that decrypts a file, if it is encrypted with one that davit knows. */
+/** Returns the program that decrypts the file, if it is encrypted with age or SOPS. */
 export function encryptedBy(bytes: Uint8Array): Decrypter | undefined {
   const text = Buffer.from(bytes).toString("latin1");
   if (AGE.some((start) => text.startsWith(start))) return "age";

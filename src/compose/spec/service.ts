@@ -1,5 +1,5 @@
-// One service of the merged file to its spec: what has no order in its meaning is sorted, so that a spec's identity does not depend on
-// how it was written. Pure but for the files that it names.
+// Converts one service of the merged Compose file into a service spec. Unordered lists are sorted, so that the spec
+// hash does not depend on their order in the file. Pure except for reading the files that the service refers to.
 
 import { isImageName } from "../../core/model/image-name.ts";
 import { builtImageName } from "../../core/model/image.ts";
@@ -53,10 +53,10 @@ export type ServiceContext = {
   readonly reader: Reader;
   readonly keys: KnownKeys<KeyRow>;
   readonly stack: string;
-  /** For environment entries without a value. */
+  /** Supplies the values of environment entries that have none. */
   readonly environment: Environment;
   readonly read: ReadFile;
-  /** The project's directory, absolute. */
+  /** The absolute project directory. */
   readonly directory: string;
   readonly configs: Configs;
   readonly secrets: Secrets;
@@ -65,11 +65,11 @@ export type ServiceContext = {
   readonly envChars: { left: number };
   readonly nextTick: NextTick;
   readonly volumes: DeclaredVolumes;
-  /** Full name of a declared network; undefined if it is not declared. */
+  /** Returns the full name of a network, or undefined if it is not declared. */
   readonly networkName: (key: string) => string | undefined;
-  /** All that are declared, for names that are near. */
+  /** Returns the keys of all declared networks, for "did you mean" suggestions. */
   readonly networkKeys: () => Iterable<string>;
-  /** Full name of a service of the file; another name stands for itself. */
+  /** Returns the full name of a service in this file. Other names are returned unchanged. */
   readonly serviceName: (key: string) => string;
 };
 
@@ -106,12 +106,12 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
   return withExposed(spec, known);
 }
 
-/** The short keys of x-davit that become a field of this part. */
+/** Reads the simple x-davit keys that map to a field of the given spec part. */
 function readOwn({ reader, keys }: ServiceContext, part: Part, extension: MapNode | undefined, path: string) {
   return readFields(reader, keys.at(`${PATTERN}.x-davit`), part, extension, `${path}.x-davit`);
 }
 
-/** TCP ports that callers are known to use, ascending. */
+/** Returns the exposed, published and ingress TCP ports, in ascending order. */
 function calledPorts(
   known: readonly number[],
   { ports }: TaskTemplate,
@@ -121,12 +121,12 @@ function calledPorts(
   return [...new Set([...known, ...published, ...ingress.map(({ port }) => port)])].toSorted((a, b) => a - b);
 }
 
-/** Whether others can reach its containers by a name. */
+/** Checks whether other services can reach the containers by a DNS name. */
 function hasNames(mode: ServiceMode, { container }: TaskTemplate): boolean {
   return !isJobMode(mode) && container.networkMode === undefined;
 }
 
-/** How it is reached; nothing if that is as usual. */
+/** Reads the endpoint settings of a service. Omits the field if all of them are defaults. */
 function readReach(
   context: ServiceContext,
   parts: Omit<ServiceParts, "isJob"> & { readonly hasNames: boolean },
@@ -236,7 +236,7 @@ function readImage(reader: Reader, map: MapNode, path: string): string | undefin
   return image;
 }
 
-/** By target: two mounts there cannot both be. */
+/** Returns all mounts, sorted by target. Two mounts with the same target are a problem. */
 function readAllMounts(context: ServiceContext, map: MapNode, path: string): readonly Mount[] {
   const { reader, configs, secrets } = context;
   const own = { ...context, service: path.slice("services.".length) };
@@ -254,7 +254,7 @@ function readAllMounts(context: ServiceContext, map: MapNode, path: string): rea
   return mounts.sort((a, b) => (a.target < b.target ? -1 : 1));
 }
 
-/** Of two in one list the later one stands, as it does when files are merged. */
+/** If two mounts in one list have the same target, the later one wins, as in merged files. */
 function laterOnes<Kind extends Mount>(
   reader: Reader,
   map: MapNode,
@@ -289,7 +289,10 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
   return word === "always" || word === "never" ? word : "missing";
 }
 
-/** Environment files first, then `environment`; a name without a value takes it from where the command runs, if it has one there. */
+/**
+ * Applies env files first, then `environment`. A name without a value takes it from the environment of the command; if
+ * it is not set there, the variable is removed.
+ */
 function readEnvironment(context: ServiceContext, map: MapNode, path: string): Readonly<Record<string, string>> {
   const env: Record<string, string> = { ...readEnvFiles(context, get(map, "env_file"), `${path}.env_file`) };
   for (const [name, value] of context.reader.pairs(get(map, "environment"), `${path}.environment`)) {
@@ -300,7 +303,10 @@ function readEnvironment(context: ServiceContext, map: MapNode, path: string): R
   return env;
 }
 
-/** The TCP ports that its containers are said to have: with `expose`, those and the published ones are all of them. */
+/**
+ * Returns the declared TCP ports: those in `expose` plus the published ones. Without `expose`, the full set is unknown
+ * and the result is empty.
+ */
 function exposedPorts(reader: Reader, map: MapNode, path: string, { ports }: TaskTemplate): readonly number[] {
   const ranges = reader
     .texts(get(map, "expose"), `${path}.expose`)

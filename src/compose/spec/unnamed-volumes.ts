@@ -1,5 +1,5 @@
-// Volumes without a name (`- /data`). Docker Compose makes one for each container and keeps it when the container is replaced. davit gives it a
-// name and thereby to the service, so that its data stays when tasks are replaced. Pure.
+// Converts anonymous volumes (`- /data`) into named volumes of the service, so that their data survives task
+// replacement. Docker Compose instead creates one per container and keeps it when the container is recreated. Pure.
 
 import type { VolumeMount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
@@ -11,7 +11,7 @@ export type UnnamedInput = VolumeNames & { readonly reader: Reader };
 
 export class UnnamedVolumes {
   readonly #input: UnnamedInput;
-  /** By service and target. */
+  /** Volumes by "service:target". */
   readonly #volumes = new Map<string, VolumeSpec>();
 
   constructor(input: UnnamedInput) {
@@ -22,7 +22,7 @@ export class UnnamedVolumes {
     return [...this.#volumes.values()];
   }
 
-  /** `service`: its key in the file. */
+  /** `service` is the key of the service in the Compose file. */
   read(
     at: Place,
     path: string,

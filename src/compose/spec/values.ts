@@ -1,10 +1,11 @@
-// The small languages inside Compose values: durations, sizes, port ranges, shell words. Each gives undefined for what it cannot read. Pure.
+// Parses the formats used inside Compose values: durations, sizes, port ranges and shell command lines. Each parser
+// returns undefined for invalid input. Pure.
 
 const DURATION_UNITS: Readonly<Record<string, number>> = { us: 0.001, ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
-/** Powers of 1024. */
+/** The exponent of 1024 for each unit. */
 const BYTE_UNITS: Readonly<Record<string, number>> = { "": 0, k: 1, m: 2, g: 3, t: 4, p: 5 };
 
-/** "1m30s", "500ms", "0": milliseconds. */
+/** Parses "1m30s", "500ms" or "0" into milliseconds. */
 export function parseDuration(text: string): number | undefined {
   if (text === "0") return 0;
   if (!/^(\d+(\.\d+)?(us|ms|s|m|h))+$/.test(text)) return undefined;
@@ -14,7 +15,7 @@ export function parseDuration(text: string): number | undefined {
   return total;
 }
 
-/** "512m", "1gb", "1.5GiB", "1024": bytes. Undefined also for more than a number can hold. */
+/** Parses "512m", "1gb", "1.5GiB" or "1024" into bytes. Returns undefined above the safe integer range. */
 export function parseBytes(text: string): number | undefined {
   const match = /^(\d+(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?$/i.exec(text.trim());
   if (match === null) return undefined;
@@ -24,7 +25,7 @@ export function parseBytes(text: string): number | undefined {
 
 export type PortRange = { readonly from: number; readonly to: number };
 
-/** "80" or "8080-8089", each 1–65535, in order. */
+/** Parses "80" or "8080-8089". Ports must be 1–65535 and in ascending order. */
 export function parsePortRange(text: string): PortRange | undefined {
   const match = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(text);
   if (match === null) return undefined;
@@ -33,7 +34,9 @@ export function parsePortRange(text: string): PortRange | undefined {
   return from >= 1 && to <= 65_535 && from <= to ? { from, to } : undefined;
 }
 
-/** A command line as a shell would cut it: quotes and backslashes, nothing else. Undefined when a quote never ends. */
+/**
+ * Splits a command line like a shell, handling only quotes and backslashes. Returns undefined for an unclosed quote.
+ */
 export function splitWords(text: string): readonly string[] | undefined {
   const words: string[] = [];
   let word: string | undefined;

@@ -1,4 +1,4 @@
-// Volumes at the top level of the file, and names for those that a file gives none. Pure.
+// Reads the top-level `volumes` of a Compose file, and generates names for volumes that have none. Pure.
 
 import { freeName } from "../../core/model/folder-volume.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
@@ -8,9 +8,9 @@ import { bindsFolder, isOfThisMachine } from "../tree/paths.ts";
 import { type BackupReading, readBackup } from "../x-davit/backup.ts";
 import { named, type Reader } from "./reader.ts";
 
-/** `folder`: of this machine, where the volume has one as its device. */
+/** `folder` is set if the `device` of the volume is a local folder. */
 type DeclaredVolume = { readonly spec: VolumeSpec; readonly folder?: string };
-/** By their keys in the file. */
+/** Volumes by their keys in the Compose file. */
 export type DeclaredVolumes = ReadonlyMap<string, DeclaredVolume>;
 
 export function readVolumes(context: BackupReading, root: MapNode, stack: string): DeclaredVolumes {
@@ -44,7 +44,7 @@ export function readVolumes(context: BackupReading, root: MapNode, stack: string
   return volumes;
 }
 
-/** `{copies: 2, copy_every: 10m, auto_promote: 1h}`. */
+/** Reads the settings for a volume replica: `{copies: 2, copy_every: 10m, auto_promote: 1h}`. */
 function readCopy(reader: Reader, own: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
   const copies = reader.number(get(own, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;
   const everyMs = reader.duration(get(own, "copy_every"), `${path}.copy_every`);
@@ -63,18 +63,20 @@ function readCopy(reader: Reader, own: MapNode | undefined, path: string): Pick<
   return {};
 }
 
-/** The longest part of a volume's name that comes from a path. */
+/** The maximum length of the part of a volume name that is derived from a path. */
 const MAX_NAME = 100;
 
 export type VolumeNames = {
   readonly stack: string;
-  /** Lower-case hex of SHA-256. */
+  /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
-  /** Full names of the stack's volumes so far; new ones are added. */
+  /** The full volume names already used in the stack. New names are added to this set. */
   readonly names: Set<string>;
 };
 
-/** Names a volume after a path: `./data/db` → `shop_data-db`. `id` tells it from others that would have the same name. */
+/**
+ * Derives a volume name from a path: `./data/db` → `shop_data-db`. `id` makes the name unique if it is already taken.
+ */
 export function nameVolume({ stack, hash, names }: VolumeNames, path: string, id: string): string {
   const part = path
     .replaceAll(/[^a-zA-Z0-9_.-]+/g, "-")
@@ -86,7 +88,7 @@ export function nameVolume({ stack, hash, names }: VolumeNames, path: string, id
   return name;
 }
 
-/** The folder of this machine that a volume has as its device. */
+/** Returns the `device` of a volume if it is a folder on the local machine. */
 function deviceFolder(options: ComposeNode | undefined): string | undefined {
   const device = bindsFolder(options) ? get(options, "device") : undefined;
   if (device?.kind !== "scalar" || device.text === "") return undefined;

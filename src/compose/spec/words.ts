@@ -1,10 +1,10 @@
-// A command line: a list as it stands, a text cut as a shell would. Pure.
+// Reads a command line. A list is used unchanged, and a string is split as a shell would split it. Pure.
 
 import { type ComposeNode, written } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { splitWords } from "./values.ts";
 
-/** Undefined when nothing is written there; an empty list means that the image's own is taken away. */
+/** Returns undefined if the key has no value. An empty list clears the command of the image. */
 export function readWords(reader: Reader, node: ComposeNode | undefined, path: string): readonly string[] | undefined {
   if (node === undefined || written(node) === undefined) return undefined;
   if (node.kind !== "scalar") return reader.texts(node, path);

@@ -1,5 +1,6 @@
-// From the files of -f to one tree: each file parsed, its variables filled in, its `extends` carried out, merged onto the ones before
-// it; then what is included, each a project of its own directory and variables, copied in. Pure but for the files that it reads.
+// Builds one tree from the files given with -f. Each file is parsed and interpolated, its `extends` keys are resolved,
+// and it is merged onto the previous files. Included files are then added, each with its own directory and variables.
+// Pure except for reading files.
 
 import { posix } from "node:path";
 import type { KeyRow } from "../keys/row.ts";
@@ -13,21 +14,21 @@ import { type ComposeNode, get, type MapNode, meaning, type Place, withEntry, wi
 import { MAX_NODES, parseFile } from "./parse.ts";
 import { absolutePath, isRemote, rebaseFile } from "./paths.ts";
 
-/** Files that one stack may be made of. */
+/** The maximum number of files per stack. */
 const MAX_FILES = 500;
-/** Values in all of them, those behind aliases each time they are used. */
+/** The maximum number of values in all files together. An aliased value counts once per use. */
 const MAX_STACK_NODES = 2 * MAX_NODES;
 const MAX_INCLUDE_DEPTH = 20;
 
 export type SourceFile = {
-  /** As it is shown in problems. */
+  /** The name shown in problems. */
   readonly name: string;
-  /** Absolute; absent for standard input. */
+  /** The absolute path. Absent for standard input. */
   readonly path?: string;
   readonly text: string;
 };
 
-/** What relative paths and variables of some files mean. */
+/** The base directory and the variables that apply to a group of files. */
 export type Project = {
   readonly directory: string;
   readonly variables: Variables;
@@ -42,7 +43,7 @@ export class Assembler {
   readonly #parsed = new Map<SourceFile, MapNode | undefined>();
   #nodes = 0;
 
-  /** `nameOf`: how an absolute path is shown in problems. */
+  /** `nameOf` converts an absolute path into the name shown in problems. */
   constructor(keys: KnownKeys<KeyRow>, read: ReadFile, nameOf: (path: string) => string, to: Complaints) {
     this.#keys = keys;
     this.#read = read;
@@ -50,7 +51,9 @@ export class Assembler {
     this.#to = to;
   }
 
-  /** The files as one tree without `extends` and `include`; undefined if none of them could be read. */
+  /**
+   * Merges the files into one tree and resolves `extends` and `include`. Returns undefined if no file could be read.
+   */
   assemble(files: readonly SourceFile[], project: Project, chain: readonly string[] = []): MapNode | undefined {
     let merged: MapNode | undefined;
     for (const file of files) {
@@ -67,7 +70,7 @@ export class Assembler {
     return included;
   }
 
-  /** One file as it stands, before variables are filled in; its problems are noted once. */
+  /** Parses a file without interpolating it. The result is cached, so its problems are reported once. */
   parsed(file: SourceFile): MapNode | undefined {
     if (this.#parsed.has(file)) return this.#parsed.get(file);
     const root = this.#parse(file);
@@ -121,7 +124,7 @@ export class Assembler {
     };
   }
 
-  /** A file that services are extended from; read once, however many of them there are. */
+  /** Loads a file that `extends` refers to. It is read once, even if several services use it. */
   #opened(path: string, at: Place, where: string, project: Project): MapNode | undefined {
     const trees = this.#trees.get(project) ?? new Map<string, MapNode | undefined>();
     this.#trees.set(project, trees);
@@ -192,7 +195,7 @@ export class Assembler {
     };
   }
 
-  /** Those of the including project go before those of the included files. */
+  /** Returns the variables for included files. Those of the including project override those from the env files. */
   #variables(
     item: ComposeNode,
     where: string,
@@ -229,7 +232,9 @@ export class Assembler {
     };
   }
 
-  /** Everything of an included file into the including one. What is in both must mean the same. */
+  /**
+   * Adds the definitions of an included file to the including file. A name that is in both must have equal definitions.
+   */
   #copied(root: MapNode, included: MapNode, item: ComposeNode): MapNode {
     let merged = root;
     for (const section of ["services", "networks", "volumes", "configs", "secrets"]) {
@@ -252,7 +257,10 @@ export class Assembler {
     return merged;
   }
 
-  /** Services that extend a large one share its tree, but each is read on its own. */
+  /**
+   * Limits the size of the merged tree. Services that extend a large service share its nodes in memory, but each is
+   * read separately.
+   */
   #checkSize(root: MapNode): void {
     let left = MAX_STACK_NODES;
     const count = (node: ComposeNode): void => {

@@ -1,35 +1,38 @@
-// What the loader asks of a disk. Everything else in this room works on texts.
+// Defines the file system interface of the Compose loader. The rest of this module works only on strings.
 
 import type { FolderEntry } from "../../core/model/folder-contents.ts";
 
-/** What is at a path. `isExecutable`: anyone may run it. */
+/** The result of reading a path. `isExecutable` means that anyone may execute the file. */
 export type FileContent =
   | { readonly kind: "file"; readonly bytes: Uint8Array; readonly isExecutable: boolean }
-  /** `contents` reads what is in it. */
+  /** `contents` reads the files in the directory. */
   | { readonly kind: "directory"; readonly contents?: () => FolderContents }
   | { readonly kind: "missing" }
   /** Not read, because it is larger than MAX_FILE_BYTES. */
   | { readonly kind: "large"; readonly size: number }
-  /** It is there, but cannot be read: no permission, no regular file. */
+  /** The path exists but cannot be read: permission is denied, or it is not a regular file. */
   | { readonly kind: "failed"; readonly reason: string };
 
 export type FolderContents =
-  /** `entries`: none if it is empty, else with the folder itself. `leftOut`: what does not travel, such as .git and sockets. `from`: where the files are, if the folder is a link. */
+  /**
+   * `entries` includes the folder itself, unless it is empty. `leftOut` lists skipped paths, such as .git and sockets.
+   * `from` is the link target if the folder is a symbolic link.
+   */
   | {
       readonly kind: "small";
       readonly entries: readonly FolderEntry[];
       readonly leftOut: readonly string[];
       readonly from?: string;
     }
-  /** `reason`: "more than 200 files". */
+  /** `reason` names the exceeded limit: "more than 200 files". */
   | { readonly kind: "large"; readonly reason: string }
-  /** `path`: what in it cannot be read; empty for the folder itself. */
+  /** `path` is the unreadable entry. It is empty if the folder itself is unreadable. */
   | { readonly kind: "failed"; readonly path: string; readonly reason: string };
 
 /** Reads an absolute path, following links. Never throws. */
 export type ReadFile = (path: string) => FileContent;
 
-/** The text of a file, or what is wrong with it as the end of a sentence that begins with its name. */
+/** Decodes a file as text. On failure, `fault` is a message to append to the file name. */
 export function textOfFile(content: FileContent): { readonly text: string } | { readonly fault: string } {
   switch (content.kind) {
     case "file":
@@ -49,7 +52,7 @@ export function textOfFile(content: FileContent): { readonly text: string } | { 
   }
 }
 
-/** Editors and shells of Windows write UTF-16, and say so in the first two bytes. */
+/** Detects the encoding from the byte order mark. Windows editors and shells can write UTF-16. */
 function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if (first === 0xff && second === 0xfe) return "utf-16le";
   return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";

@@ -1,5 +1,5 @@
-// .env files: NAME=value or NAME: value on each line, comments, quotes, `export`, and values that use other variables. They are read as
-// Docker Compose reads them, so that a published file means the same here. Pure.
+// Parses .env files: NAME=value or NAME: value lines, comments, quotes, `export`, and variables in values. It follows
+// the rules of Docker Compose, so that existing files keep their meaning. Pure.
 
 import { type Environment, interpolateText } from "./interpolate.ts";
 
@@ -11,16 +11,21 @@ export type EnvFile = {
   readonly warnings: readonly Remark[];
 };
 
-/** A name and what separates it from its value; a name alone takes its value from elsewhere. Labels have names with a slash. */
+/**
+ * Matches a name and its separator. A name without a separator inherits its value. Slashes are allowed because label
+ * names use them.
+ */
 const NAME = /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\n]*(?:[=:][^\S\n]*|(?=\n|$)())/uy;
-/** A comment begins after a space; Docker Compose takes a tab for a part of the value. */
+/**
+ * An inline comment starts after a space or a tab. Docker Compose differs here: it treats a tab as part of the value.
+ */
 const COMMENT = /[ \t]#/;
 const AFTER_QUOTE = /[^\S\n]*(?:#[^\n]*)?(?=\n|$)/y;
 const MAX_SHOWN = 60;
 
 /**
- * Reads a .env text. `outer`: variables that go before those of the file, also inside its values: the shell's. `earlier`: those of the
- * files before it.
+ * Parses a .env file. `outer` holds the shell's variables, which take precedence over the file's when values are
+ * interpolated. `earlier` holds the variables of previous files.
  */
 export function parseEnvFile(text: string, outer: Environment, earlier: Environment = {}): EnvFile {
   return new EnvReader(text, outer, earlier).read();
@@ -32,10 +37,13 @@ class EnvReader implements EnvFile {
   readonly warnings: Remark[] = [];
   readonly #text: string;
   readonly #outer: Environment;
-  /** Grows with the lines: to put it together anew for each of them would take the square of their number. */
+  /**
+   * The variables for interpolation. Updated line by line, because rebuilding it for each line would take quadratic
+   * time.
+   */
   readonly #scope: Record<string, string>;
   #at = 0;
-  /** The line of a place before `#at`, so that lines are counted once. */
+  /** The last offset whose line number was computed, so that each line is counted once. */
   #counted = { at: 0, line: 1 };
 
   constructor(text: string, outer: Environment, earlier: Environment) {
@@ -68,7 +76,7 @@ class EnvReader implements EnvFile {
     this.#setFilled(start, name, (comment === -1 ? line : line.slice(0, comment)).trimEnd());
   }
 
-  /** A quoted value may have several lines. */
+  /** A quoted value may span several lines. */
   #readQuoted(start: number, name: string, quote: string): void {
     const end = endOfQuoted(this.#text, this.#at + 1, quote);
     if (end === undefined) {
@@ -121,7 +129,7 @@ class EnvReader implements EnvFile {
     }
   }
 
-  /** What is left of the line; the reading goes on behind it. */
+  /** Consumes and returns the rest of the current line. */
   #restOfLine(): string {
     const end = this.#text.indexOf("\n", this.#at);
     const rest = this.#text.slice(this.#at, end === -1 ? undefined : end);
@@ -142,7 +150,10 @@ class EnvReader implements EnvFile {
   }
 }
 
-/** Reads lines of NAME=value as they stand: no quotes, no variables, no comments behind values. A name alone takes its value from `known`. */
+/**
+ * Parses NAME=value lines literally: no quotes, variables or inline comments. A name without a value takes it from
+ * `environment`.
+ */
 export function parseRawEnvFile(text: string, known: Environment = {}): EnvFile {
   const values: Record<string, string> = {};
   const problems: Remark[] = [];
@@ -158,12 +169,12 @@ export function parseRawEnvFile(text: string, known: Environment = {}): EnvFile 
   return { values, problems, warnings: [] };
 }
 
-/** Lines end as on any system. */
+/** Removes the byte order mark and converts all line endings to \n. */
 function withPlainLineEnds(text: string): string {
   return text.replace(/^\uFEFF/, "").replaceAll(/\r\n?/g, "\n");
 }
 
-/** Where the quote ends that begins before `from`; undefined if it does not. */
+/** Returns the index of the closing quote, searching from `from`. Returns undefined if there is none. */
 function endOfQuoted(text: string, from: number, quote: string): number | undefined {
   for (let at = from; at < text.length; at++) {
     if (text[at] === "\\") at += 1;
@@ -183,7 +194,10 @@ const ESCAPED: Readonly<Record<string, string>> = {
   $: "$$",
 };
 
-/** \n and the like, as within double quotes; \$ is a dollar, which variables write as $$. */
+/**
+ * Resolves the escapes of a double-quoted value, such as \n. \$ becomes $$, which interpolation turns into a literal
+ * dollar sign.
+ */
 function withoutEscapes(text: string): string {
   return text.replaceAll(/\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))/g, (_, letter: string | undefined, octal: string) =>
     letter === undefined ? String.fromCodePoint(Number.parseInt(octal, 8)) : (ESCAPED[letter] ?? letter),

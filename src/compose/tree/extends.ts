@@ -1,33 +1,35 @@
-// Services that extend others, of the same file or of another one: the base first, the service's own keys over it. Pure: files come
-// through the scope.
+// Resolves `extends`: merges the keys of a service onto its base service, which may be in another file. Pure: files are
+// loaded through the scope.
 
 import { nearest } from "../../core/model/nearest.ts";
 import { type MergedKeys, mergeNodes } from "./merge.ts";
 import { type ComposeNode, get, type MapNode, type Place, type Problem, withoutEntry, written } from "./node.ts";
 import { absolutePath, isRemote, rebaseService } from "./paths.ts";
 
-/** Longer chains are a slip. */
+/** A longer chain of `extends` is assumed to be a mistake. */
 const MAX_CHAIN = 50;
 
-/** One file in which services are looked up. */
+/** A file in which base services are looked up. */
 export type ExtendScope = {
   readonly keys: MergedKeys;
-  /** Tells scopes apart in chains. */
+  /** Identifies the file for cycle detection. */
   readonly id: string;
   readonly services: MapNode | undefined;
   /** Services of files that were merged before this one. */
   readonly earlier: MapNode | undefined;
-  /** What its relative paths begin at. */
+  /** The directory against which the file's relative paths are resolved. */
   readonly directory: string;
   readonly home: string | undefined;
-  /** Another file as a scope; undefined if it cannot be read, which is then said with place and path. */
+  /**
+   * Opens another file as a scope. If it cannot be read, reports a problem at the given location and returns undefined.
+   */
   readonly open: (path: string, at: Place, where: string) => ExtendScope | undefined;
   readonly complain: (problem: Problem) => void;
-  /** Services whose bases were merged already. */
+  /** Cache of the services whose `extends` is already resolved. */
   readonly done: Map<string, MapNode>;
 };
 
-/** The services of a file with every `extends` carried out. */
+/** Returns the services of a file with all `extends` keys resolved. */
 export function extendServices(scope: ExtendScope): MapNode | undefined {
   const { services } = scope;
   if (services === undefined) return undefined;

@@ -1,18 +1,19 @@
-// $VARIABLE and ${VARIABLE…} in texts, by the Compose specification (chapter 12): defaults, alternatives, required ones, nested; $$ is a
-// dollar. Anything else after a dollar stays as it is. Pure.
+// Interpolates $VARIABLE and ${VARIABLE…} as defined in chapter 12 of the Compose specification: defaults,
+// alternatives, required variables and nesting. $$ is a literal dollar sign, and any other use of $ is left unchanged.
+// Pure.
 
 import { type ComposeNode, placeKey, type Problem, type ScalarNode } from "./node.ts";
 
 export type Environment = Readonly<Record<string, string>>;
 
-/** How deep ${A:-${B:-…}} may go. */
+/** The maximum nesting depth of ${A:-${B:-…}}. */
 const MAX_NESTING = 20;
-/** The longest text that variables may make of one. */
+/** The maximum length of one value after interpolation. */
 const MAX_LENGTH = 1024 * 1024;
 const NAME = /^[A-Za-z_][A-Za-z0-9_]*/;
 const OPERATOR = /^(:-|-|:\?|\?|:\+|\+)/;
 
-/** Values of variables, and where each came from ("the shell", "the file .env"): for `--explain`. */
+/** Variable values, and the origin of each ("the shell", "the file .env") for `--explain`. */
 export type Variables = {
   readonly values: Environment;
   readonly origins: Readonly<Record<string, string>>;
@@ -22,16 +23,16 @@ export type Interpolated = {
   readonly text: string;
   /** Variables that are not set and have no default. */
   readonly missing: readonly string[];
-  /** Every variable that was looked at. */
+  /** All variables that were looked up. */
   readonly used: readonly string[];
 };
 
-/** What one text met on the way. */
+/** Collects the missing and used variables while one string is expanded. */
 type Trace = { readonly missing: string[]; readonly used: string[] };
 
 class InterpolationError extends Error {}
 
-/** Throws an Error in words when a required variable is missing or a ${ does not end. */
+/** Throws an error with a readable message if a required variable is missing or a ${ is not closed. */
 export function interpolateText(text: string, environment: Environment): Interpolated {
   const trace: Trace = { missing: [], used: [] };
   return { text: expand(text, environment, trace, 0), ...trace };
@@ -104,20 +105,23 @@ function braced(body: string, environment: Environment, trace: Trace, depth: num
   }
 }
 
-/** A variable's own value: what every object has by inheritance is none. */
+/** Ignores inherited object properties such as `constructor`. */
 function valueOf(environment: Environment, name: string): string | undefined {
   return Object.hasOwn(environment, name) ? environment[name] : undefined;
 }
 
-/** What variables did to a tree: names that are not set, by place, and problems of values that could not be filled in. */
+/**
+ * Records likely causes of problems. `unset` holds the names of unset variables by location; `unfilled` holds the
+ * interpolation errors.
+ */
 export type VariableTrail = {
   readonly unset: Map<string, readonly string[]>;
   readonly unfilled: Set<Problem>;
-  /** By file, then line: what to say of spaces that are none for YAML, if something is wrong with the line. */
+  /** Messages about Unicode spaces, by file and line. One is shown if its line has a problem. */
   readonly spaces: Map<string, ReadonlyMap<number, string>>;
 };
 
-/** Where what is wrong with a tree's variables goes, and how far it may grow by them. */
+/** Collects problems and warnings. `growth` limits the total size of interpolated values. */
 export type Complaints = {
   readonly problems: Problem[];
   readonly warnings: Problem[];
@@ -125,18 +129,21 @@ export type Complaints = {
   readonly trail: VariableTrail;
 };
 
-/** Characters that variables may still put in: a large value that is used often is an attack on memory, or a slip. */
+/**
+ * Limits the total number of characters that interpolation produces. A large value that is used many times, by mistake
+ * or as an attack, could exhaust memory.
+ */
 export class Growth {
   #left = 8 * 1024 * 1024;
 
-  /** Throws in words once more was put in than any file needs. */
+  /** Throws when the limit is exceeded. */
   take(text: string): void {
     this.#left -= text.length;
     if (this.#left < 0) throw new Error("the file is larger than 8 MiB after interpolation");
   }
 }
 
-/** Interpolates every value of a tree; keys stay as they are. Parts without variables are given back as they are. */
+/** Interpolates all values of a tree, but not its keys. Subtrees without variables are returned unchanged. */
 export function interpolate(node: ComposeNode, variables: Variables, to: Complaints, path = ""): ComposeNode {
   switch (node.kind) {
     case "scalar":

@@ -1,26 +1,27 @@
-// Several files into one, by the Compose specification (chapter 13), and a service onto the one that it extends (chapter 5): mappings
-// merge, lists append, commands replace, and some lists are keyed by what makes two items the same one. Each key's row names its rule. Pure.
+// Merges Compose files (chapter 13 of the specification), and a service with the one that it extends (chapter 5).
+// Mappings are merged, lists are appended, commands are replaced, and some lists are merged by key. The key table
+// assigns a rule to each key. Pure.
 
 import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, meaning, textNode } from "./node.ts";
 import { parsePortText } from "./port-text.ts";
 
 type Rule =
-  /** The later value stands. */
+  /** The later value replaces the earlier one. */
   | { readonly kind: "replace" }
-  /** A mapping, or a list of NAME=value: merged by name whichever form they are in. */
+  /** A mapping or a list of NAME=value. Both forms are merged by name. */
   | { readonly kind: "named"; readonly separator: RegExp }
-  /** A text or a list of texts; each text once. */
+  /** A string or a list of strings. Duplicates are removed. */
   | { readonly kind: "texts" }
-  /** A list in which an item takes the place of an earlier one with the same key. */
+  /** A list in which an item overrides an earlier item with the same key. */
   | { readonly kind: "keyed"; readonly keyOf: (item: ComposeNode) => string | undefined }
-  /** A list in which what means the same stands once. */
+  /** A list from which structurally equal items are removed. */
   | { readonly kind: "unique" }
-  /** A text stands for a mapping with one key: `build: .` is its context. */
+  /** A string is shorthand for a mapping with one key: `build: .` means `build: {context: .}`. */
   | { readonly kind: "short"; readonly key: string }
-  /** A mapping that merges only if its driver stays the same. */
+  /** A mapping that is merged only if its driver is unchanged, and replaced otherwise. */
   | { readonly kind: "driver" };
 
-/** The rules by the names that the table of keys has for them. */
+/** The merge rules, by the names used in the key table. */
 const RULES = {
   replace: { kind: "replace" },
   named: { kind: "named", separator: /=/ },
@@ -38,13 +39,13 @@ const RULES = {
 } as const satisfies Readonly<Record<string, Rule>>;
 export type MergeRule = keyof typeof RULES;
 
-/** The table of keys, as far as merging asks it. */
+/** The part of the key table that merging needs. */
 export type MergedKeys = {
   row(path: string): { readonly merge?: MergeRule } | undefined;
   pathOf(parent: string, key: string): string;
 };
 
-/** The later file's values win. `pattern`: where both stand, with * for names: "", "services.*". */
+/** Merges `override` onto `base`. `pattern` is their path in the key table, with * for names: "", "services.*". */
 export function mergeNodes(keys: MergedKeys, base: ComposeNode, over: ComposeNode, pattern = ""): ComposeNode {
   if (over.tag === "override") return cleaned(over);
   if (over.kind === "scalar" && over.value === null) return base;
@@ -110,7 +111,10 @@ function mergeLists(
   return { ...base, items: [...items.values()] };
 }
 
-/** Tags have no meaning where there is nothing to merge with. What has none is given back as it is. */
+/**
+ * Removes merge tags, and entries tagged !reset, from a tree that has nothing to merge with. Subtrees without tags are
+ * returned unchanged.
+ */
 export function cleaned(node: ComposeNode): ComposeNode {
   switch (node.kind) {
     case "scalar":
@@ -152,7 +156,9 @@ function asList(node: ComposeNode): ListNode {
   return { kind: "list", at: node.at, items };
 }
 
-/** ["A=1", "B"] as {A: 1, B: null}. Undefined for what is neither. */
+/**
+ * Converts ["A=1", "B"] to {A: 1, B: null}. Returns undefined if the node is neither a mapping nor a list of scalars.
+ */
 function asMap(node: ComposeNode, separator: RegExp): MapNode | undefined {
   if (node.kind === "map") return node;
   if (node.kind !== "list") return undefined;

@@ -1,11 +1,12 @@
-// A YAML file as a tree that remembers where everything stands, so that every later complaint can name file, line and column. Pure.
+// Defines the tree of a parsed Compose file, and helpers for it. Each node has a source location, so that problems can
+// name file, line and column. Pure.
 
 export type Place = { readonly file: string; readonly line: number; readonly column: number };
 
-/** `!reset` takes a value away when files are merged, `!override` replaces it instead of merging. */
+/** When files are merged, `!reset` removes a value and `!override` replaces it instead of merging. */
 export type MergeTag = "reset" | "override";
 
-/** How a text with variables became what it is: as it was written, and where each variable's value came from. */
+/** The source text of an interpolated value, and the origin of each variable in it. */
 export type Origin = { readonly written: string; readonly variables: Readonly<Record<string, string>> };
 
 export type ScalarNode = {
@@ -13,7 +14,7 @@ export type ScalarNode = {
   readonly at: Place;
   readonly tag?: MergeTag;
   readonly value: string | number | boolean | null;
-  /** As it is written, so that 012 or 1.10 stay what they are where a text is wanted. */
+  /** The value as text. It preserves spellings such as 012 or 1.10 where a string is expected. */
   readonly text: string;
   readonly origin?: Origin;
 };
@@ -36,21 +37,21 @@ export type Problem = {
   readonly at: Place;
   readonly path: string;
   readonly message: string;
-  /** It holds only while the stack has no volume for this folder. */
+  /** If set, the problem applies only while the stack has no volume for this folder. */
   readonly folder?: string;
 };
 
-/** A place as a key of maps. */
+/** Formats a location as "file:line:column", also for use as a map key. */
 export function placeKey({ file, line, column }: Place): string {
   return `${file}:${line}:${column}`;
 }
 
-/** "compose.yaml:14:7 services.web.ports[1]: '99999:80' is not a port range (1–65535)". */
+/** Formats a problem: "compose.yaml:14:7 services.web.ports[1]: '99999:80' is not a port range (1–65535)". */
 export function renderProblem({ at, path, message }: Problem): string {
   return `${placeKey(at)} ${path === "" ? "" : `${path}: `}${message}`;
 }
 
-/** By file, line, column, then text; the same complaint twice is one. */
+/** Sorts by file, line, column and text, and removes duplicates. */
 export function sortProblems(problems: readonly Problem[]): readonly Problem[] {
   const unique = new Map(problems.map((problem) => [renderProblem(problem), problem]));
   return [...unique.values()].sort(
@@ -67,34 +68,34 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** A text as a node, at the place of another one. */
+/** Creates a string node at the given location. */
 export function textNode(text: string, at: Place): ScalarNode {
   return { kind: "scalar", at, value: text, text };
 }
 
-/** The value of a key. */
+/** Returns the value of a key in a mapping. */
 export function get(map: MapNode | undefined, key: string): ComposeNode | undefined {
   return map?.entries.get(key)?.node;
 }
 
-/** The node, unless nothing is written there: `key:` alone is as good as no key. */
+/** Returns undefined for a null value, so that `key:` without a value counts as an absent key. */
 export function written(node: ComposeNode | undefined): ComposeNode | undefined {
   return node?.kind === "scalar" && node.value === null ? undefined : node;
 }
 
-/** The mapping with one key set. */
+/** Returns a copy of the mapping with the key set. */
 export function withEntry(map: MapNode, key: string, node: ComposeNode): MapNode {
   const keyAt = map.entries.get(key)?.keyAt ?? node.at;
   return { ...map, entries: new Map([...map.entries, [key, { keyAt, node }]]) };
 }
 
-/** The mapping without one key. */
+/** Returns the mapping with the key removed, without changing the original. */
 export function withoutEntry(map: MapNode, key: string): MapNode {
   if (!map.entries.has(key)) return map;
   return { ...map, entries: new Map([...map.entries].filter(([name]) => name !== key)) };
 }
 
-/** A tree as a text that is the same for the same values, whatever their order and place. */
+/** Serializes a tree for comparison. The result does not depend on key order or source locations. */
 export function meaning(node: ComposeNode): string {
   switch (node.kind) {
     case "scalar":

@@ -1,10 +1,10 @@
-// Spaces that look like a space and are none for YAML. They come with text that was copied from a web page or a document, and nobody sees
-// them: so a problem on such a line names them. Pure.
+// Detects Unicode spaces that YAML does not treat as whitespace. They come from text copied from web pages or documents
+// and look like normal spaces, so a problem on such a line mentions them. Pure.
 
 const ODD_SPACE = /[\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff]/;
 const NO_BREAK = "\u00a0";
 
-/** What is wrong with the first such space of a line, and what to do; undefined if there is none. */
+/** Describes the first Unicode space in a line and how to fix it. Returns undefined if there is none. */
 export function oddSpaceIn(line: string): string | undefined {
   const at = line.search(ODD_SPACE);
   const found = line[at];
@@ -16,7 +16,7 @@ export function oddSpaceIn(line: string): string | undefined {
   return `there is a ${name} ${place}, as in text copied from a web page: write an ordinary space`;
 }
 
-/** By number, what is wrong with the spaces of the lines that have such ones. */
+/** Returns a message for each line that contains a Unicode space, by line number. */
 export function oddSpaces(text: string): ReadonlyMap<number, string> {
   const found = new Map<number, string>();
   if (!ODD_SPACE.test(text)) return found;

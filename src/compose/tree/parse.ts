@@ -1,22 +1,25 @@
-// One YAML text to a tree with places. Hostile input is met with limits: on size, on the number of nodes after aliases are followed, on
-// depth; each ends in a problem, never in a crash. Pure.
+// Parses YAML into a tree with source locations. It limits file size, nesting depth and the node count after alias
+// expansion, so that hostile input gives a problem instead of a crash. Pure.
 
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocuments, type Pair } from "yaml";
 import type { ComposeNode, MapEntry, MergeTag, Place, Problem, ScalarNode } from "./node.ts";
 import { oddSpaces } from "./odd-space.ts";
 
-/** A file larger than that was not written for people; the specification's largest published examples are under 100 KB. */
+/** Hand-written files are much smaller: the largest published examples are under 100 KB. */
 export const MAX_FILE_BYTES = 2 * 1024 * 1024;
-/** Nodes after aliases and merges are followed: a few hundred services, and the end of any alias bomb. */
+/**
+ * The maximum number of nodes after aliases and merge keys are expanded. It allows a few hundred services and stops
+ * alias bombs.
+ */
 export const MAX_NODES = 200_000;
 const MAX_DEPTH = 64;
 
 export type ParsedFile = {
   readonly root: ComposeNode | undefined;
   readonly problems: readonly Problem[];
-  /** Values in the tree, those behind aliases each time they are used. */
+  /** The number of values in the tree. An aliased value counts once per use. */
   readonly nodes: number;
-  /** By line, what to say of spaces that are none for YAML. */
+  /** Messages about Unicode spaces, by line. */
   readonly spaces: ReadonlyMap<number, string>;
 };
 
@@ -29,7 +32,7 @@ export function parseFile(file: string, written: string): ParsedFile {
     nodes: 0,
     spaces: new Map(),
   });
-  // a line may end with a bare CR, which the library takes for a part of the line
+  // The YAML library does not treat a bare CR as a line ending.
   const text = written.replaceAll(/\r(?!\n)/g, "\n");
   if (text.length > MAX_FILE_BYTES) return refuse(`the file is larger than ${MAX_FILE_BYTES / 1_048_576} MiB`);
   if (text.includes("\0")) return refuse("the file contains a NUL byte: it is not a text file");
@@ -39,7 +42,7 @@ export function parseFile(file: string, written: string): ParsedFile {
   const lines = new LineCounter();
   const documents = parseAllDocuments(text, {
     lineCounter: lines,
-    // both are done by the reader below: the library compares each key with all keys before it
+    // TreeReader handles duplicate keys and merge keys itself, because the library's check takes quadratic time.
     uniqueKeys: false,
     merge: false,
     version: "1.2",
@@ -153,7 +156,7 @@ class TreeReader {
       }
       if (this.isOver) break;
     }
-    // own keys win over merged ones, and stand where the merge stood otherwise
+    // Explicit keys override merged ones. Merged keys come first in the order.
     return new Map([...merged, ...own]);
   }
 
@@ -168,7 +171,7 @@ class TreeReader {
       }
       return all;
     }
-    // an alias without an anchor is reported already
+    // An alias without an anchor has already been reported.
     if (this.#problems.length === before) this.#complain(node.at, "<< needs a mapping, or a list of mappings");
     return new Map();
   }
@@ -191,10 +194,10 @@ class TreeReader {
 
 function scalar(value: unknown, source: string | undefined, at: Place): ScalarNode {
   if (typeof value === "string") return { kind: "scalar", at, value, text: value };
-  // False and TRUE are false and true for programs that are given a text; numbers stay as their author wrote them
+  // Normalize False and TRUE to false and true for programs that receive them as text. Numbers keep their spelling.
   if (typeof value === "boolean") return { kind: "scalar", at, value, text: String(value) };
   if (typeof value === "number") return { kind: "scalar", at, value, text: source ?? String(value) };
   if (value === null || value === undefined) return { kind: "scalar", at, value: null, text: "" };
-  // timestamps and the like: the text as it is written is the value
+  // Timestamps and other types keep their source text as the value.
   return { kind: "scalar", at, value: source ?? "", text: source ?? "" };
 }

@@ -1,34 +1,34 @@
-// Relative paths of a file that belongs to another directory (an included file, one that is extended), rewritten so that the merged
-// file can be read from the project's directory alone. Pure: texts only, the disk is not asked.
+// Rewrites the relative paths in an included or extended file from another directory, so that the merged file can be
+// read from the project directory. Pure: it does not access the disk.
 
 import { posix } from "node:path";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, written } from "./node.ts";
 
-/** A path that begins at the directory of its file: not absolute, not at home, no address of something remote. */
+/** Checks whether a path is relative to its file: it is not absolute, not remote, and does not start with ~. */
 export function isRelative(path: string): boolean {
   return path !== "" && !path.startsWith("/") && !path.startsWith("~") && !isRemote(path);
 }
 
-/** What git, an HTTP server or a registry would be asked for. */
+/** Checks whether a path refers to a git repository, an HTTP server or a registry. */
 export function isRemote(path: string): boolean {
   return (
     /^[a-z][a-z0-9+.-]*:\/\//i.test(path) || /^[\w.-]+@[\w.-]+:/.test(path) || /^(git|github\.com|oci):/.test(path)
   );
 }
 
-/** An absolute path; `home` is what ~ stands for. */
+/** Resolves a path against `directory`, and expands ~ to `home`. */
 export function absolutePath(path: string, directory: string, home: string | undefined): string {
   if (home !== undefined && (path === "~" || path.startsWith("~/"))) return posix.join(home, path.slice(1));
   return posix.resolve(directory, path);
 }
 
-/** `path`, relative to `from`, as a path relative to `to`; always with a dot in front. */
+/** Converts a path relative to `from` into one relative to `to`. The result always starts with a dot. */
 export function rebased(path: string, from: string, to: string): string {
   const relative = posix.relative(to, posix.resolve(from, path));
   return relative.startsWith("..") ? relative : `./${relative}`;
 }
 
-/** A whole file of directory `from`, as if it stood in `to`. */
+/** Rewrites the paths of a whole file in directory `from` to be relative to `to`. */
 export function rebaseFile(root: MapNode, from: string, to: string): MapNode {
   if (from === to) return root;
   const move = mover(from, to);
@@ -39,13 +39,13 @@ export function rebaseFile(root: MapNode, from: string, to: string): MapNode {
   return each(each(each(each(root, "services", service), "configs", file), "secrets", file), "volumes", volume);
 }
 
-/** Whether `driver_opts` make a volume of a folder: { type: none, o: bind, device: ./data }. */
+/** Checks whether `driver_opts` bind-mount a folder: { type: none, o: bind, device: ./data }. */
 export function bindsFolder(options: ComposeNode | undefined): options is MapNode {
   const how = options?.kind === "map" ? get(options, "o") : undefined;
   return how?.kind === "scalar" && how.text.split(",").includes("bind");
 }
 
-/** One service of a file of directory `from`, as if it stood in `to`. */
+/** Rewrites the paths of one service from a file in directory `from` to be relative to `to`. */
 export function rebaseService(node: ComposeNode, from: string, to: string): ComposeNode {
   if (from === to || node.kind !== "map") return node;
   const move = mover(from, to);
@@ -103,7 +103,7 @@ function atKey(node: ComposeNode, key: string, change: (value: ComposeNode) => C
 
 const FROM_HERE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
 
-/** Written with this machine's ${PWD} or ${HOME}. */
+/** Checks whether the value starts with ${PWD} or ${HOME} in the source, which makes it a path on the local machine. */
 export function isOfThisMachine(node: ComposeNode | undefined): boolean {
   return node?.kind === "scalar" && node.origin !== undefined && FROM_HERE.test(node.origin.written);
 }

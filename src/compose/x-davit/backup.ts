@@ -1,4 +1,5 @@
-// x-davit.backup of a volume: where its backups go, when they are made, how many are kept, and what runs in a container around them.
+// Reads `x-davit.backup` of a volume: the repository, the schedule, the retention, and the commands that run in a
+// container before and after a backup.
 
 import { parseRepository, REPOSITORY_FORMS } from "../../core/model/backup-repository.ts";
 import type { JobSchedule, NextTick } from "../../core/model/job.ts";
@@ -34,13 +35,13 @@ export const BACKUP_KEYS: KeyTable = {
   [`${PATTERN}.ssh_key`]: v("davit", "the secret with the private key for an SFTP server"),
 };
 
-/** The first of each month, early: few programs have much to do then. */
+/** The default verification schedule: 05:00 on the first of each month, when load is usually low. */
 const MONTHLY = "0 5 1 * *";
 const COUNT = { min: 0, max: 10_000, whole: true } as const;
 
 export type BackupReading = { readonly reader: Reader; readonly nextTick: NextTick };
 
-/** `root`: the whole file, which has the stack's services. */
+/** `root` is the whole Compose file, used to look up services. */
 export function readBackup(
   context: BackupReading,
   node: ComposeNode | undefined,
@@ -109,7 +110,7 @@ function readKeep(reader: Reader, node: ComposeNode | undefined, path: string): 
   return Object.fromEntries(counts);
 }
 
-/** A text is for the container's shell, a list is a program with its arguments. */
+/** A string runs in the container's shell. A list is a program with its arguments. */
 function readCommand(reader: Reader, node: ComposeNode | undefined, path: string): readonly string[] | undefined {
   if (node === undefined || written(node) === undefined) return undefined;
   return node.kind === "scalar" ? ["sh", "-c", node.text] : reader.texts(node, path);

@@ -1,10 +1,11 @@
-// The Compose keys that a function has unless its file sets them, and those that it cannot have. Pure.
+// Applies default Compose keys to a function (a service with `x-davit.function`), and rejects the keys that a function
+// cannot have. Pure.
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, written } from "../tree/node.ts";
 
-/** `unless`: keys with which the file decides it in another way. */
+/** The default is skipped if the file sets `path` or any of the paths in `unless`. */
 type Default = readonly [path: string, value: string, ...unless: string[]];
 
 const REFUSED = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
@@ -16,7 +17,10 @@ const OF_ALL: readonly Default[] = [
   ["security_opt", "no-new-privileges:true"],
   ["mem_limit", "256m", "deploy.resources.limits.memory"],
 ];
-/** All new tasks start at once, and an old one stops only when its successor is ready. */
+/**
+ * Defaults for functions that serve requests. All new tasks start at once, and an old task stops only when its
+ * replacement is ready.
+ */
 const OF_SERVERS: readonly Default[] = [
   ["expose", String(FUNCTION_PORT)],
   ...["update", "rollback"].flatMap((key): readonly Default[] => [
@@ -25,7 +29,7 @@ const OF_SERVERS: readonly Default[] = [
   ]),
 ];
 
-/** A service that is no function stays as it is. */
+/** A service that is not a function is returned unchanged. */
 export function withFunctionDefaults(reader: Reader, key: string, map: MapNode): MapNode {
   const extension = get(map, "x-davit");
   if (extension?.kind !== "map" || nodeAt(extension, "function") === undefined) return map;
@@ -40,12 +44,12 @@ export function withFunctionDefaults(reader: Reader, key: string, map: MapNode):
   }
   const mode = nodeAt(map, "deploy.mode");
   if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return OF_ALL.reduce(withDefault, map);
-  // these belong to the job beside it
+  // These keys apply to the function's separate job, not to the service.
   const own = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
   return [...OF_ALL, ...OF_SERVERS].reduce(withDefault, withEntry(map, "x-davit", own));
 }
 
-/** What is written at a path such as `deploy.mode`. */
+/** Returns the value at a dotted path such as `deploy.mode`. */
 export function nodeAt(from: ComposeNode | undefined, path: string): ComposeNode | undefined {
   return path.split(".").reduce((node, key) => (node?.kind === "map" ? written(get(node, key)) : undefined), from);
 }

@@ -1,5 +1,6 @@
-// x-davit.function: a source file in the place of an image. The service first gets the defaults of functions as ordinary keys, and is read like
-// any other. Then it gets its bundle, and with a schedule a job beside it, which runs once for each due time whatever the replicas do. Pure.
+// Reads `x-davit.function`, which runs a source file instead of an image. The service first gets default Compose keys
+// and is read like any other. This file then mounts the code bundle and, for a schedule, adds a job that runs once per
+// scheduled time, independently of the replicas. Pure.
 
 import { posix } from "node:path";
 import { FOLDER_ITSELF } from "../../core/model/folder-contents.ts";
@@ -16,7 +17,7 @@ import { asksForJob, JOB_RESTART, type JobKeys, jobKeys, readJob, readJobMode } 
 
 const PATTERN = "services.*.x-davit.function";
 const TIMEOUT_MS = { min: 100, max: 3_600_000 } as const;
-/** Without a limit, one run that hangs would make davit skip all later ones. */
+/** The default timeout of a scheduled run. Without it, one hanging run would make davit skip all later ones. */
 const RUN_TIMEOUT_MS = 900_000;
 
 export const FUNCTION_KEYS: KeyTable = {
@@ -28,22 +29,22 @@ export const FUNCTION_KEYS: KeyTable = {
   [`${PATTERN}.timeout`]: v("davit", "a request without an answer after this time gets status 504; default: 30s"),
 };
 
-/** What the bundler says; `at` is a place in a source file. */
+/** An error or warning from the bundler. `at` is its location in a source file. */
 export type BundleMessage = { readonly at?: Place; readonly message: string };
 
 export type Bundle = {
-  /** Compressed files by name; none if there are problems. */
+  /** Compressed files by name. Empty if there are problems. */
   readonly files: ReadonlyMap<string, Uint8Array>;
   readonly problems: readonly BundleMessage[];
   readonly warnings: readonly BundleMessage[];
 };
 
-/** The bundle of a source file, by its absolute path; undefined if there is none yet. */
+/** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
 export type FindBundle = (path: string) => Bundle | undefined;
 
 type Context = ServiceContext & { readonly bundle: FindBundle | undefined };
 
-/** Completes the functions among `specs`, which are those of `chosen` in the same order. */
+/** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `active` have the same order. */
 export function withFunctions(
   context: Context,
   specs: readonly ServiceSpec[],
@@ -114,7 +115,10 @@ function withVariable(spec: ServiceSpec, name: string, value: string): ServiceSp
   return { ...spec, template: { ...template, container } };
 }
 
-/** The same code, variables, mounts and networks, without what is for callers or for replicas. A failed run is not repeated. */
+/**
+ * Builds the job for scheduled runs. It has the function's code, variables, mounts and networks, but no ports, aliases
+ * or replica settings. A failed run is not retried.
+ */
 function jobOf(context: Context, spec: ServiceSpec, keys: JobKeys, path: string): ServiceSpec {
   const { name, labels, links, template } = spec;
   const { constraints, platforms } = template.placement;
@@ -139,7 +143,7 @@ function jobOf(context: Context, spec: ServiceSpec, keys: JobKeys, path: string)
   };
 }
 
-/** A network policy that admits a function admits its scheduled runs too. */
+/** A network policy that allows a function also allows its scheduled runs. */
 function admitJobs(spec: ServiceSpec, scheduled: ReadonlySet<string>): ServiceSpec {
   const policy = spec.reach?.policy?.flatMap((caller) =>
     scheduled.has(caller.from) ? [caller, { ...caller, from: `${caller.from}${SCHEDULED_SUFFIX}` }] : caller,

@@ -1,5 +1,6 @@
-// x-davit.health: checks that the node's agent makes itself, so that the image needs no tool for them.
-// `{http: {port: 8080, path: /healthz}}`, `{tcp: {port: 5432}}` or `{grpc: {port: 50051}}`, with interval, timeout, retries, start_period, start_interval beside.
+// Reads `x-davit.health`: probes that the node's agent runs itself, so that the image needs no tool for them. The forms
+// are `{http: {port: 8080, path: /healthz}}`, `{tcp: {port: 5432}}` and `{grpc: {port: 50051}}`. Optional sibling keys
+// are interval, timeout, retries, start_period and start_interval.
 
 import type { Probe } from "../../core/model/service-spec.ts";
 import { type KeyTable, under, v } from "../keys/row.ts";
@@ -9,7 +10,7 @@ import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 const PATTERN = "services.*.x-davit.health";
 const PORT = { min: 1, max: 65_535, whole: true } as const;
 
-/** One kind of check: the keys that it has, and what they come to. */
+/** One probe type: its keys (separated by spaces) and the function that reads them. */
 type Kind = {
   readonly keys: string;
   readonly read: (reader: Reader, map: MapNode, path: string) => Probe | undefined;

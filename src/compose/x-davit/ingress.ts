@@ -1,5 +1,5 @@
-// x-davit.ingress: the hosts and paths that lead to a service, and how requests for them are served. Written in any order: what is read is
-// sorted by host, then path.
+// Reads `x-davit.ingress`: the hosts and paths that are routed to a service, and the options of each route. The result
+// is sorted by host, then path.
 
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
@@ -52,7 +52,10 @@ export const INGRESS_KEYS: KeyTable = {
 const PORT = { min: 1, max: 65_535, whole: true } as const;
 const COUNT = { min: 1, max: 1_000_000, whole: true } as const;
 
-/** `[{host: shop.example.com, path: /, port: 8080}]`; undefined when there is none. `ports`: those that the service says it listens on. */
+/**
+ * Reads `[{host: shop.example.com, path: /, port: 8080}]`. Returns undefined if there are no routes. `ports` holds the
+ * ports that the service declares.
+ */
 export function readIngress(
   reader: Reader,
   node: ComposeNode | undefined,

@@ -1,5 +1,5 @@
-// x-davit.schedule, x-davit.after and x-davit.job: what makes a service a job that runs by a calendar or after others, and how its runs are
-// to be. With one of them, or with deploy.mode replicated-job or global-job, a service is a job.
+// Reads `x-davit.schedule`, `x-davit.after` and `x-davit.job`, which define when and how a job runs. A service is a job
+// if it has one of these keys, or if `deploy.mode` is replicated-job or global-job.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { type JobSchedule, type JobSpec, MAX_KEPT_RUNS, type NextTick } from "../../core/model/job.ts";
@@ -31,11 +31,11 @@ export const JOB_KEYS: KeyTable = {
 const COUNT = { min: 1, max: 10_000, whole: true } as const;
 const KEPT = { min: 1, max: MAX_KEPT_RUNS, whole: true } as const;
 
-/** A run that begins an hour late is still that night's. */
+/** A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
 const DEFAULT_KEPT_RUNS = 10;
 const DEFAULT_TIMEZONE = "UTC";
-/** A job that nothing else is said of: what failed six times will not succeed. */
+/** The default restart policy of jobs. A task that has failed six times is unlikely to succeed. */
 export const JOB_RESTART: RestartPolicy = { condition: "on-failure", delayMs: 1_000, maxAttempts: 5, windowMs: 0 };
 
 export type JobKeys = {
@@ -44,7 +44,7 @@ export type JobKeys = {
   readonly job: MapNode | undefined;
 };
 
-/** The keys of a service that make it a job. */
+/** Extracts the x-davit keys that make a service a job. */
 export function jobKeys(reader: Reader, extension: MapNode | undefined, path: string): JobKeys {
   return {
     schedule: get(extension, "schedule"),
@@ -53,12 +53,11 @@ export function jobKeys(reader: Reader, extension: MapNode | undefined, path: st
   };
 }
 
-/** Whether one of them is there. */
 export function asksForJob({ schedule, after, job }: JobKeys): boolean {
   return schedule !== undefined || after !== undefined || job !== undefined;
 }
 
-/** The mode of a job of which `replicas` was said. */
+/** Builds the mode of a replicated job from `deploy.replicas` and `x-davit.job.completions`. */
 export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number | undefined, path: string): ServiceMode {
   const completions = reader.number(get(job, "completions"), `${path}.x-davit.job.completions`, COUNT);
   if (completions === undefined) return { kind: "replicated-job", completions: replicas ?? 1, concurrency: 0 };
@@ -68,11 +67,11 @@ export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number |
 export type JobReading = {
   readonly reader: Reader;
   readonly nextTick: NextTick;
-  /** Full name of a service of the file; another name stands for itself. */
+  /** Returns the full name of a service in this file. Other names are returned unchanged. */
   readonly serviceName: (key: string) => string;
 };
 
-/** What a job's runs are to be. */
+/** Reads the triggers of a job and the options of its runs. */
 export function readJob(context: JobReading, keys: JobKeys, path: string): JobSpec {
   const { reader, serviceName } = context;
   const where = `${path}.x-davit`;
@@ -95,7 +94,7 @@ export function readJob(context: JobReading, keys: JobKeys, path: string): JobSp
   };
 }
 
-/** "0 3 * * *", or {cron, timezone}. */
+/** Reads a cron expression such as "0 3 * * *", or a mapping {cron, timezone}. */
 export function readSchedule(
   context: Pick<JobReading, "reader" | "nextTick">,
   node: ComposeNode,

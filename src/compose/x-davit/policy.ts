@@ -1,4 +1,5 @@
-// x-davit.policy: which services may call which of this one's ports. Without it, all that share a network with it may call every port.
+// Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without it, all
+// services on a common network may connect to every port.
 
 import type { AllowedCaller, PortProtocol, ReachSpec } from "../../core/model/service-spec.ts";
 import { type KeyTable, under, v } from "../keys/row.ts";
@@ -16,7 +17,10 @@ export const POLICY_KEYS: KeyTable = {
 };
 type Port = AllowedCaller["ports"][number];
 
-/** `[{from: api, ports: [8080, 53/udp]}]`; an empty list lets nobody in. `fullName`: of a service of this file; another name stands for itself. */
+/**
+ * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `fullName` expands the names of
+ * services in this file and leaves other names unchanged.
+ */
 export function readPolicy(
   reader: Reader,
   node: ComposeNode | undefined,
@@ -42,7 +46,7 @@ export function readPolicy(
   return { policy: [...callers.values()].toSorted((a, b) => (a.from < b.from ? -1 : 1)) };
 }
 
-/** By number, TCP before UDP. */
+/** Returns the ports sorted by number, TCP before UDP. */
 function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly Port[] {
   const ports = new Map<string, Port>();
   for (const text of reader.texts(node, path)) {

@@ -1,5 +1,6 @@
-// The keys of x-davit, each in one row, and the readers of the short ones. `health`, `ingress`, `job`, `policy` and `update` have files of their own. A key that
-// is absent, or has its default, is left out of the specification, so that it does not change its hash.
+// Defines the key table rows for `x-davit` in a service, and reads the simple keys. `health`, `ingress`, `job`,
+// `policy` and `update` have their own files. Absent keys and default values are omitted from the spec, so that they do
+// not change its hash.
 
 import { MIN_IDLE_MS } from "../../core/model/scale.ts";
 import {
@@ -98,7 +99,10 @@ export type PlacementOptions = Pick<
   "affinity" | "antiAffinity" | "with" | "priority" | "preempt" | "strategy"
 >;
 
-/** `own`: the full name of the service; `fullName`: of a service of the file, other names stand for themselves. */
+/**
+ * `ownName` is the full name of this service. `fullName` expands the names of services in this file and leaves other
+ * names unchanged.
+ */
 export function readPlacementOptions(
   reader: Reader,
   extension: MapNode | undefined,
@@ -123,7 +127,7 @@ export function readPlacementOptions(
   };
 }
 
-/** `[{service: cache, required: true}]`, or just `[cache]`. `fullName`: of a service of this file; another name stands for itself. */
+/** Reads `[{service: cache, required: true}]` or the short form `[cache]`. */
 function readAffinities(
   reader: Reader,
   node: ComposeNode | undefined,
@@ -148,7 +152,10 @@ function readAffinities(
   return [...seen.values()].toSorted((a, b) => (a.service < b.service ? -1 : 1));
 }
 
-/** Full name of the service whose slot of the same number each slot follows. `own`: the full name of the service itself. */
+/**
+ * Reads `x-davit.with` and returns the full name of that service. Each replica runs on the node of that service's
+ * replica with the same number.
+ */
 function readWith(
   reader: Reader,
   node: ComposeNode | undefined,
@@ -162,7 +169,7 @@ function readWith(
   return service === own ? reader.problem(node.at, path, "must be another service") : service;
 }
 
-/** 0, the default, is left out: both mean the same. */
+/** The default priority 0 is omitted from the spec. */
 function readPriority(
   reader: Reader,
   extension: MapNode | undefined,
@@ -182,7 +189,7 @@ function readPriority(
   return { ...(priority === 0 ? {} : { priority }), ...(preempt ? { preempt } : {}) };
 }
 
-/** `spread`, the default, is left out: both mean the same. */
+/** The default `spread` is omitted from the spec. */
 function readStrategy(reader: Reader, node: ComposeNode, path: string): PlacementStrategy | undefined {
   if (node.kind === "scalar" && UPDATE_STRATEGIES.some((word) => word === node.text))
     return reader.problem(
@@ -200,7 +207,7 @@ function readDrain(reader: Reader, node: ComposeNode, path: string): number | un
   return drainMs;
 }
 
-/** `random`, the default, is left out. */
+/** The default `random` is omitted from the spec. */
 function readBalance(reader: Reader, node: ComposeNode, path: string): "client" | undefined {
   return reader.word(node, path, ["random", "client"]) === "client" ? "client" : undefined;
 }
@@ -208,7 +215,10 @@ function readBalance(reader: Reader, node: ComposeNode, path: string): "client" 
 const SCALE_PATTERN = "services.*.x-davit.scale";
 const DEFAULT_IDLE_MS = 300_000;
 
-/** `{min: 0, idle: 5m}`; undefined when there is none. `ports`: TCP ports that its containers are called at. */
+/**
+ * Reads `{min: 0, idle: 5m}`. Returns undefined if the key is absent. `ports` holds the TCP ports that clients connect
+ * to.
+ */
 export function readScale(
   reader: Reader,
   node: ComposeNode | undefined,
@@ -235,8 +245,8 @@ export function readScale(
 }
 
 /**
- * What becomes of a task on a node that is lost. A lease is read for its faults: with `keep` it means nothing, and with `stop` it is what
- * comes with the fence.
+ * Reads `on_lease_lost`, which says what happens to a task on a lost node. `lease` is only validated: it has no meaning
+ * with `keep`, and `stop` needs fencing, which is not implemented yet.
  */
 export function readOnLeaseLost(
   reader: Reader,

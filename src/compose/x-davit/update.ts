@@ -1,5 +1,6 @@
-// x-davit.update and x-davit.rollback: what deploy.update_config and rollback_config have no words for. A strategy, its trial, percentages, and
-// how long a change may make no progress. What is not said is left out, so that it does not count for a spec's identity.
+// Reads `x-davit.update` and `x-davit.rollback`, which add options to `deploy.update_config` and `rollback_config`:
+// canary and blue-green strategies, percentages, and a progress deadline. Unset options are omitted, so that they do
+// not change the spec hash.
 
 import type { Share, UpdatePolicy, UpdateStrategy } from "../../core/model/update-policy.ts";
 import { type KeyTable, v } from "../keys/row.ts";
@@ -41,15 +42,14 @@ export const UPDATE_KEYS: KeyTable = {
   [`${PATTERN}.rollback.progress_deadline`]: v("davit", "as for updates"),
 };
 export const UPDATE_STRATEGIES = ["rolling", "canary", "blue-green"] as const;
-/** What `hold` is when a person decides. */
+/** The value of `hold` for manual promotion. */
 const UNTIL_PROMOTED = "until-promoted";
-/** Canaries that nothing else is said of: one. */
 const DEFAULT_CANARIES = { tasks: 1 } as const;
 const DEFAULT_WEIGHT = 100;
 const DEFAULT_KEEP_MS = 600_000;
 const WEIGHT = { min: 0, max: 100, whole: true } as const;
 
-/** Which keys go with which strategies only. */
+/** Keys that are valid only with certain strategies. */
 const ONLY_WITH: Readonly<Record<string, readonly string[]>> = {
   canaries: ["canary"],
   weight: ["canary"],
@@ -57,7 +57,10 @@ const ONLY_WITH: Readonly<Record<string, readonly string[]>> = {
   keep: ["blue-green"],
 };
 
-/** The policy that `base` becomes by the extension; `deploy`: whose update_config or rollback_config `base` was read from. */
+/**
+ * Applies the x-davit options to `base`, the policy that was read from `update_config` or `rollback_config` in
+ * `deploy`.
+ */
 export function readUpdateExtension(
   reader: Reader,
   base: UpdatePolicy,
@@ -131,7 +134,7 @@ function readHold(reader: Reader, node: ComposeNode | undefined, path: string, f
 
 const MAX_TASKS = 10_000;
 
-/** `2` or `25%`, at least 1 of either; percentages go up to 100. */
+/** Reads a number of tasks (`2`) or a percentage (`25%`). The minimum is 1, and the maximum percentage is 100. */
 function readShare(reader: Reader, node: ComposeNode | undefined, path: string): Share | undefined {
   const text = reader.text(node, path);
   if (text === undefined || node === undefined) return undefined;

@@ -1,4 +1,4 @@
-// The requests to agents that the API needs: logs, exec and data about the node, each with its time limit.
+// Defines the agent requests that the API needs (logs, exec, node state and statistics) and their timeouts.
 
 import type { Duplex } from "node:stream";
 import type { PeerMeasurement } from "../../core/mesh/judge-peer.ts";
@@ -8,11 +8,11 @@ import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
 import type { AgentClient } from "./client.ts";
 
-/** If an agent has not sent its state within this time, it hangs or its node is down. */
+/** An agent that does not send its state within this time is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
-/** Shorter than the usual interval of programs that collect metrics. */
+/** Shorter than the usual scrape interval of metrics collectors. */
 const FIGURES_TIMEOUT_MS = 4_000;
-/** Longer, because a check waits at each step for a peer that does not answer. */
+/** Longer, because each step of the measurement may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
 
 export type AgentCalls = {
@@ -24,22 +24,24 @@ export type AgentCalls = {
     onLine: (line: AgentLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** A duplex of exec frames (1 byte type, 4 bytes length, payload). */
+  /** Opens a duplex stream of exec frames (1 byte type, 4 bytes length, payload). */
   exec(node: Node, taskId: string, query: ExecQuery): Promise<Duplex>;
-  /** The agent's data and state, as JSON. */
+  /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
-  /** Traffic of each service through the node's ingress. */
+  /** Returns the ingress traffic statistics of each service on the node. */
   ingressFigures(node: Node): Promise<NodeIngressFigures>;
-  /** Counters of the node and its tasks, unchecked. Rejects with `not_found` if the agent is too old. */
+  /**
+   * Returns the unvalidated usage counters of the node and its tasks. Rejects with `not_found` if the agent is too old.
+   */
   usage(node: Node): Promise<unknown>;
-  /** Like `logs`, for the requests that the node's ingress has logged. */
+  /** Like `logs`, but streams the access log of the node's ingress. */
   accessLog(
     node: Node,
     query: AgentRequest<"accessLog">["query"],
     onLine: (line: AgentLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** The agent's measurements of the connection to a peer. */
+  /** Makes the agent measure its connection to a peer. */
   measurePeer(node: Node, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
 };
 

@@ -1,4 +1,4 @@
-// Runs commands as root on a node, through its agent. Upgrades of the agent use it, so nobody has to log in to the node.
+// Runs commands as root on a node through its agent. Agent upgrades use this, so they need no SSH login.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -7,10 +7,13 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import type { AgentClient } from "./client.ts";
 
 const DEFAULT_TIMEOUT_MS = 60_000;
-/** Extra time for an agent that does not answer. Normally the agent stops the command at its timeout. */
+/** Extra time to wait for an unresponsive agent. Normally the agent itself kills the command at its timeout. */
 const ANSWER_MS = 10_000;
 
-/** Commands on the node. They reject with `not_supported` if the agent is too old, and with `unavailable` if it does not answer. */
+/**
+ * Returns a command runner for the node. Commands reject with `not_supported` if the agent is too old, and with
+ * `unavailable` if it does not respond.
+ */
 export function createAgentShell(client: AgentClient, node: Node): HostCommands {
   return {
     target: node.name,

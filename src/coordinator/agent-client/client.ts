@@ -1,5 +1,5 @@
-// The HTTP client for all requests to agents. It uses the node's second SSH connection, which is for large data. Each request has its own socket
-// and its own token for the endpoint's scope. Errors say which node did not answer and why.
+// Implements the HTTP client for all requests to agents. It uses the node's second SSH connection, which carries bulk
+// data. Each request has its own socket and its own token, scoped to the endpoint. Errors name the node and the cause.
 
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
@@ -18,11 +18,14 @@ import {
   EXEC_PROTOCOL,
 } from "../../core/protocol/agent-api.ts";
 
-/** If an agent has not sent the headers of a stream within this time, it hangs or its node is down. */
+/** An agent that does not send the headers of a stream within this time is hung, or its node is down. */
 const HEADERS_TIMEOUT_MS = 10_000;
-/** The agent shortens log lines to less than this. Longer ones come from a faulty agent. */
+/** The agent truncates log lines to less than this, so a longer line indicates a faulty agent. */
 const MAX_LINE_CHARS = 1024 * 1024;
-/** The largest response has a command's two outputs of 1 MiB each, and JSON may need six characters for one. */
+/**
+ * The largest response holds a command's stdout and stderr (1 MiB each), and JSON escaping can turn one character into
+ * six.
+ */
 const MAX_RESPONSE_CHARS = 16 * 1024 * 1024;
 
 export type AgentClientInput = {
@@ -31,7 +34,10 @@ export type AgentClientInput = {
   readonly token: (node: Node, scope: AgentScope) => Promise<string>;
 };
 
-/** All methods reject with `not_found` if the agent answers 404, as it does for endpoints that it is too old for, and otherwise with `unavailable`. */
+/**
+ * All methods reject with `not_found` if the agent responds with 404, as an older agent does for unknown endpoints.
+ * Other failures reject with `unavailable`.
+ */
 export type AgentClient = {
   /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */
   json<Name extends EndpointWith<"json">>(
@@ -48,11 +54,11 @@ export type AgentClient = {
     onLine: (line: AgentLine<Name>) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Opens a duplex of exec frames, which the caller must close. */
+  /** Opens a duplex stream of exec frames. The caller must close it. */
   frames<Name extends EndpointWith<"frames">>(node: Node, name: Name, request: AgentRequest<Name>): Promise<Duplex>;
 };
 
-/** The parts that a request to any endpoint can have. */
+/** The union of the request fields of all endpoints. */
 type AnyRequest = {
   readonly taskId?: string;
   readonly query?: Readonly<Record<string, string>>;
@@ -113,7 +119,10 @@ async function connect(input: AgentClientInput, node: Node, name: AgentEndpoint)
   return { node, name, token, socket: await input.dial(node) };
 }
 
-/** Resolves with the headers of a successful response. If reading the request's own body fails, it rejects with that error. */
+/**
+ * Sends the request and resolves when the headers of a successful response arrive. If reading the request body fails,
+ * rejects with that error.
+ */
 function send(
   { node, name, socket, token }: Connection,
   { taskId, query, json, bytes }: AnyRequest,
@@ -137,7 +146,7 @@ function send(
     socket.on("close", onClose);
     sent.on("error", fail);
     sent.on("response", (response) => {
-      // An error response explains more than the failed write that may follow it.
+      // Prefer the error response: it is more informative than the write error that may follow it.
       resolve(
         response.statusCode === 200 ? { response } : statusError(node, response).then((error) => Promise.reject(error)),
       );
@@ -185,7 +194,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
     const problem = JSON.parse(message) as { message?: string; detail?: string };
     message = problem.detail ?? problem.message ?? message;
   } catch {
-    // not JSON, so use the text itself
+    // The body is not JSON, so use it as plain text.
   }
   return new DavitError(
     response.statusCode === 404 ? "not_found" : "unavailable",

@@ -1,5 +1,5 @@
-// Runs a program on a node as root, through its agent, with input and output of any size. Nothing piles up in memory: the slowest of all that
-// take part sets the pace. A connection that ends takes the program with it.
+// Runs a program as root on a node through its agent, and streams input and output of any size. Backpressure keeps
+// memory use bounded. The program is killed when the connection closes.
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -12,7 +12,7 @@ const FRAME_BYTES = 256 * 1024;
 
 type Input = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/** Gives the program's output as it comes, and ends when the program does. `signal` ends the program. */
+/** Yields the program's output as it arrives, until the program exits. Aborting `signal` kills the program. */
 export type HostStream = (
   node: Node,
   argv: readonly string[],
@@ -20,13 +20,16 @@ export type HostStream = (
   signal?: AbortSignal,
 ) => AsyncGenerator<Uint8Array, void>;
 
-/** Throws `not_supported` where the agent is too old, the error of `input` if that fails, and what the program said unless it ended with 0. */
+/**
+ * The stream throws `not_supported` if the agent is too old, and rethrows errors of `input`. After a non-zero exit code
+ * it throws an error with the program's last error output.
+ */
 export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {
     const what = `run ${argv[0] ?? ""} on ${node.name}`;
     const socket = await open(client, node, argv, what);
     let failure: unknown;
-    // not waited for at the end: the input may be silent for long
+    // Not awaited, because the input may stay idle long after the program has exited.
     void send(socket, input).catch((error: unknown) => {
       failure = error;
       socket.destroy();
@@ -47,7 +50,7 @@ export function createHostStream(client: AgentClient): HostStream {
   };
 }
 
-/** Waits for the end of a program that says nothing of interest. */
+/** Discards a program's output and waits for the program to exit. */
 export async function drain(output: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const _ of output);
 }
@@ -75,7 +78,7 @@ async function send(socket: Duplex, input: Input): Promise<void> {
   if (!socket.destroyed) socket.write(encodeExecFrame(EXEC_FRAME.stdin, new Uint8Array()));
 }
 
-/** Resolves when more may be written, or nothing can be any more. */
+/** Resolves when the socket is writable again or has closed. */
 export function drained(socket: Duplex): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {

@@ -1,5 +1,6 @@
-// The base class of all background work in the coordinator. A controller implements `reconcile`, which compares the state with what it should be.
-// This class runs it, one run at a time, catches and logs its errors, retries it, and keeps the last result for `davit status`.
+// Defines the base class for all background work in the coordinator. A subclass implements `reconcile`, which moves the
+// actual state towards the desired state. The base class serialises its runs, logs and retries failures, and keeps the
+// last result for `davit status`.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -13,29 +14,29 @@ import { WorkQueue } from "./work-queue.ts";
 
 const DEFAULT_RETRY_MS = 5_000;
 
-/** The same for all controllers. */
+/** The dependencies that all controllers share. */
 export type ControllerContext = {
   readonly queue: Pick<CommitQueue, "state" | "revision" | "commit" | "onCommit">;
   readonly clock: Clock;
   readonly log: Log;
-  /** Adds to a state what is only measured, such as the presence of nodes. */
+  /** Combines a state with runtime data that is not stored, such as node presence. */
   readonly worldOf: (state: State) => World;
-  /** Calls back after each commit and each change of a node's presence. The result unsubscribes. */
+  /** Calls the listener after each commit and each change of node presence. Returns a function that unsubscribes. */
   readonly onChange: (listener: () => void) => () => void;
 };
 
 export type ControllerOptions = {
   /** Shown by `davit status --verbose`, and in the log. */
   readonly name: string;
-  /** Wakes the controller after each commit with a matching change. "any change" includes the presence of nodes. */
+  /** Wakes the controller after each commit with a matching change. "any change" includes changes of node presence. */
   readonly wakeOn?: "any change" | ((change: Change) => boolean);
-  /** The delay after a run that failed. */
+  /** Delay before a failed run is retried. */
   readonly retryMs?: number;
-  /** Default: the first run follows `start` at once. */
+  /** By default the first run begins immediately after `start`. */
   readonly firstRunAfterMs?: number;
 };
 
-/** Milliseconds until the next run. Undefined: the next run waits for a wake-up. */
+/** Milliseconds until the next run, or undefined to wait for a wake-up. */
 export type NextRunMs = number | undefined;
 
 type Result = { readonly atMs: number; readonly reason?: string; readonly count: number };
@@ -43,7 +44,7 @@ type Result = { readonly atMs: number; readonly reason?: string; readonly count:
 export abstract class Controller {
   readonly name: string;
   protected readonly context: ControllerContext;
-  /** For work that takes long or can fail separately, such as calls to nodes. The end of a job wakes the controller. */
+  /** Runs work that is slow or can fail independently, such as calls to nodes. A finished job wakes the controller. */
   protected readonly jobs: WorkQueue;
   readonly #options: ControllerOptions;
   readonly #loop: Loop;
@@ -81,15 +82,18 @@ export abstract class Controller {
     else this.#loop.wakeIn(firstRunAfterMs);
   }
 
-  /** Asks for a run. Does nothing before `start` and after `stop`. */
+  /** Requests a run. Does nothing before `start` and after `stop`. */
   wake(): void {
     if (this.#isStarted) this.#loop.wake();
   }
 
-  /** Saves what is only in memory. Called before an orderly shutdown, while nodes and database are still available. */
+  /**
+   * Saves data that is only in memory. Called before a graceful shutdown, while the nodes and the database are still
+   * available.
+   */
   async flush(): Promise<void> {}
 
-  /** Work in progress goes on until it ends. No new work starts. */
+  /** Lets running work finish, but starts no new work. */
   stop(_reason?: string): void {
     this.#unsubscribe?.();
     this.#loop.stop();
@@ -118,12 +122,12 @@ export abstract class Controller {
     return this.#loop.isRunning;
   }
 
-  /** True if another run follows the current one at once. */
+  /** True if another run is already requested and will start right after the current one. */
   protected get isWoken(): boolean {
     return this.#loop.isWoken;
   }
 
-  /** Replaces the time of the next run. */
+  /** Reschedules the next run. */
   protected wakeIn(delayMs: number): void {
     this.#loop.wakeIn(delayMs);
   }
@@ -138,7 +142,7 @@ export abstract class Controller {
   #recordFailure(error: unknown): void {
     const { clock, log } = this.context;
     const reason = reasonOf(error);
-    // an error that repeats is logged once
+    // Log a repeating error only once.
     if (reason !== this.#lastResult?.reason) log.error("background work failed and will be retried", { reason });
     this.#lastResult = { atMs: clock.nowMs(), reason, count: (this.#lastResult?.count ?? 0) + 1 };
   }

@@ -1,4 +1,4 @@
-// Holds the list of all controllers. It starts them in order, and stops them in reverse order.
+// Starts all controllers in order, and stops them in reverse order.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -18,7 +18,7 @@ export class ControllerRunner {
     for (const controller of this.#controllers) controller.start();
   }
 
-  /** Lets each controller save what is only in memory. Call it before an orderly `stop`. Never rejects. */
+  /** Lets each controller save its in-memory data. Call it before a graceful `stop`. Never rejects. */
   async flush(): Promise<void> {
     for (const controller of this.#controllers.toReversed()) {
       try {

@@ -1,5 +1,5 @@
-// Runs a controller's jobs in the background, one at a time for each key. A job that fails is not started again until its backoff has passed.
-// The queue stores no jobs: the controller finds them in the state again when `onReady` wakes it.
+// Runs a controller's jobs in the background, one at a time per key. A failed job cannot start again until its backoff
+// has expired. The queue stores no jobs: `onReady` wakes the controller, which derives them from the state again.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
@@ -7,12 +7,12 @@ import type { Clock, Timer } from "../../ports/clock.ts";
 const FIRST_BACKOFF_MS = 1_000;
 /** A failure can last for days, so the delay is capped. */
 const MAX_BACKOFF_MS = 60_000;
-/** The failures of a key that was not tried for this long are forgotten: its job is probably no longer needed. */
+/** A key's failure history is dropped if its job is not retried for this long, because the job is probably obsolete. */
 const FORGET_AFTER_MS = 600_000;
 
-/** Asks for a retry after a failure that the job has already saved or logged. */
+/** Returned by a job to request a retry after a failure that it has already saved or logged. */
 export type Retry = { readonly reason: string };
-/** Resolves with undefined when it has succeeded. */
+/** Resolves with undefined on success. */
 export type Job = () => Promise<Retry | undefined>;
 
 export type JobFailure = {
@@ -26,16 +26,16 @@ export type JobFailure = {
 
 export type WorkQueueInput = {
   readonly clock: Pick<Clock, "after" | "nowMs">;
-  /** Called when a job has ended, and when a backoff has passed. */
+  /** Called when a job has finished, and when a backoff has expired. */
   readonly onReady: () => void;
-  /** Called when a job throws, unless its previous try threw the same error. */
+  /** Called when a job throws, unless its previous attempt threw the same error. */
   readonly onError: (key: string, reason: string) => void;
 };
 
 type Entry = {
   state: "idle" | "running" | "backoff";
   timer?: Timer;
-  /** By step, so that the success of an early step does not reset the backoff of a later one. */
+  /** Keyed by step, so that the success of an early step does not reset the backoff of a later one. */
   readonly failures: Map<string, JobFailure>;
 };
 
@@ -48,7 +48,10 @@ export class WorkQueue {
     this.#input = input;
   }
 
-  /** Starts the job, unless a job with this key is running or in its backoff. Jobs of one key that follow each other name their `step`. */
+  /**
+   * Starts the job, unless a job with this key is running or in backoff. Successive jobs for one key pass a `step`
+   * name, and each step has its own failure count.
+   */
   run(key: string, job: Job, step = ""): void {
     const entry: Entry = this.#entries.get(key) ?? { state: "idle", failures: new Map() };
     if (this.#isStopped || entry.state !== "idle") return;
@@ -73,7 +76,7 @@ export class WorkQueue {
     );
   }
 
-  /** Running jobs go on until they end. No new job starts. */
+  /** Lets running jobs finish, but starts no new ones. */
   stop(): void {
     this.#isStopped = true;
     for (const { timer } of this.#entries.values()) timer?.cancel();
@@ -98,7 +101,7 @@ export class WorkQueue {
         onReady();
       });
     }
-    // on a timer, so that a job which ends without changing anything cannot block the event loop
+    // Use a timer, so that a job that finishes without changing anything cannot starve the event loop.
     clock.after(1, onReady);
   }
 

@@ -1,5 +1,5 @@
-// The routes as sections with hashes, the same for every node. Only sections whose records changed are built again, so one change among a thousand
-// services costs one section.
+// Builds the routes (the network configuration that all nodes receive) as hashed sections. Only sections whose records
+// have changed are rebuilt, so one change among a thousand services costs one section.
 
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
@@ -28,13 +28,13 @@ export class RoutesDocuments {
   readonly #hasher: Hasher;
   readonly #places = new Map<string, Place>();
   readonly #tasksOf = new Map<string, Set<string>>();
-  /** Services whose sections must be built again. */
+  /** IDs of the services whose sections must be rebuilt. */
   readonly #dirty = new Set<string>();
   readonly #dirtyCertificates = new Set<string>();
   readonly #unseal: (sealed: string) => string;
   readonly #lost = new Set<string>();
   readonly #log: Log | undefined;
-  /** Why routes are left out, by service. */
+  /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #problems = new Map<string, string>();
   #isClusterDirty = true;
   #areNetworksDirty = true;
@@ -52,7 +52,7 @@ export class RoutesDocuments {
     for (const id of state.node.keys()) this.#followLoss(asId(id), state);
   }
 
-  /** Call it with each commit, in order. */
+  /** Marks the affected sections as dirty. Call it for each commit, in order. */
   follow(changes: readonly Change[], state: State): void {
     for (const change of changes) {
       const id = change.op === "put" ? change.record.id : change.id;
@@ -91,7 +91,7 @@ export class RoutesDocuments {
     }
   }
 
-  /** All sections of the latest state. `version` grows with each change. */
+  /** Returns all sections for the latest state. `version` increases with each change. */
   sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
     const put: [string, RoutesSection | undefined][] = [];
     if (this.#isClusterDirty) put.push([MESH_SECTION, meshRoutes(state)]);
@@ -110,12 +110,15 @@ export class RoutesDocuments {
     return { version: this.#version, sections: this.#sections };
   }
 
-  /** One sentence for each service whose ingress routes are too large to be sent. */
+  /** One error message for each service whose ingress routes are too large to send. */
   get problems(): readonly string[] {
     return [...this.#problems.values()];
   }
 
-  /** Version 0.2.0 stored routes of any size. A section that agents cannot read would end every session. */
+  /**
+   * Drops oversized ingress routes, which version 0.2.0 could store. A section that agents cannot read would close
+   * every session.
+   */
   #ifSendable(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);
     if (routes === undefined || bytes <= MAX_SECTION_BYTES) {
@@ -135,7 +138,7 @@ export class RoutesDocuments {
       return [[key, content === undefined || hash === undefined ? undefined : { hash, content }]];
     });
     if (differing.length === 0) return;
-    // a copy, because sessions may still use the previous record
+    // Copy the object, because sessions may still use the previous one.
     const sections = { ...this.#sections };
     for (const [key, section] of differing) {
       if (section === undefined) delete sections[key];
@@ -162,7 +165,7 @@ export class RoutesDocuments {
     ];
   }
 
-  /** A node that is lost, returns or is removed changes the state of every endpoint on it. */
+  /** When a node is lost, returns or is removed, the state of all its endpoints changes. */
   #followLoss(nodeId: NodeId, state: State): void {
     const isLost = isNodeLost(state, nodeId);
     if (isLost === this.#lost.has(nodeId)) return;
@@ -171,7 +174,10 @@ export class RoutesDocuments {
     for (const place of this.#places.values()) if (place.nodeId === nodeId) this.#dirty.add(place.serviceId);
   }
 
-  /** Access rules contain the names of calling services. Their IDs are known only while the services exist. */
+  /**
+   * Marks all services with an access policy as dirty. Policies list callers by name, and a name resolves to an ID only
+   * while that service exists.
+   */
   #followCallers(): void {
     for (const { content } of Object.values(this.#sections))
       if (content.kind === "service" && content.policy !== undefined) this.#dirty.add(content.serviceId);

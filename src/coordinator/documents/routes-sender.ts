@@ -1,13 +1,14 @@
-// Sends the routes over one session. It knows what the agent has, what is being sent, and up to which revision everything is applied. One change is
-// sent at a time, in parts. Later commits follow as one combined change, so a slow connection has no growing queue. Each difference between two
-// versions is computed and encoded once for all nodes that need it (`RoutesChanges`).
+// Sends the routes (the network configuration) over one session, and tracks which revision the agent has received and
+// applied. Only one update is in flight at a time, split into parts. Later commits are merged into the next update, so
+// a slow connection builds no backlog. Each update is computed and encoded once for all nodes that need it
+// (`RoutesUpdateCache`).
 
 import type { Routes, RoutesDelta } from "../../core/model/routes.ts";
 import { comparePositions, type WorkPosition } from "../../core/model/work.ts";
 import { encodeSection } from "../../core/protocol/codec.ts";
 import { type Applied, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 
-/** Only the oldest change matters, so the list can be short. */
+/** Only the oldest unapplied update matters, so the list can be short. */
 const MAX_BEHIND = 100;
 
 export type RoutesNow = {
@@ -20,7 +21,7 @@ export type RoutesSenderInput = {
   readonly epoch: number;
   readonly now: () => RoutesNow;
   readonly changes: RoutesChanges;
-  /** Asks the owner to call `look` soon, because this node can receive the next change. */
+  /** Called when the node can receive the next update. The owner should then call `sendChanges` soon. */
   readonly isFree: () => void;
   readonly bootMs: () => number;
   readonly send: (frame: RoutesFrame) => void;
@@ -30,35 +31,38 @@ export type RoutesSenderInput = {
 
 export class RoutesSender {
   readonly #input: RoutesSenderInput;
-  /** What the agent will have when it has received everything that was sent. Nodes with the same routes share the same record. */
+  /**
+   * The section hashes that the agent will have once it has received everything sent. Nodes with the same routes share
+   * this object.
+   */
   #sent: Hashes;
   #position: WorkPosition | undefined;
-  /** A key for what the agent has; equal for agents with the same routes. */
+  /** Key into the update cache. It is equal for agents with the same routes. */
   #held: string;
   #applied: WorkPosition | undefined;
-  /** Parts of the current change that the agent has not requested yet. */
+  /** Parts of the current update that the agent has not requested yet. */
   #parts: RoutesFrame[] = [];
   #isOnItsWay = false;
   #told = -1;
   #looked: { readonly revision: number; readonly version: number } | undefined;
-  /** Changes that the agent has not applied, oldest first. */
+  /** Updates that the agent has not applied yet, oldest first. */
   #behind: { readonly generation: number; readonly sinceMs: number }[] = [];
 
   constructor(input: RoutesSenderInput, held: Welcome["routes"]) {
     this.#input = input;
     this.#position = held?.held;
-    // after a restart, the agent may lack sections that it had only in memory
+    // The key includes the hashes, because a restarted agent may lack sections that it held only in memory.
     this.#held = held === undefined ? "" : JSON.stringify(held);
     this.#sent = Object.fromEntries(Object.entries(held?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
   }
 
-  /** For how many milliseconds the agent has had a change that it has not applied; 0 if there is none. */
+  /** The age of the oldest update that the agent has not applied, or 0 if there is none. */
   get behindMs(): number {
     const [oldest] = this.#behind;
     return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sinceMs;
   }
 
-  /** Called after commits: sends the differences, if there are any. */
+  /** Sends the changed sections, if there are any. Called after commits. */
   look(): void {
     if (this.#isOnItsWay) return;
     const { revision, version, sections } = this.#input.now();
@@ -69,13 +73,13 @@ export class RoutesSender {
     this.#send(change);
   }
 
-  /** The agent requests the next part. */
+  /** Sends the next part of the current update. Called when the agent requests it. */
   more(): void {
     const next = this.#parts.shift();
     if (next !== undefined) this.#input.send(next);
   }
 
-  /** The agent cannot apply the difference, so it gets everything. */
+  /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
     this.#sent = {};
     this.#position = undefined;
@@ -92,7 +96,7 @@ export class RoutesSender {
       this.#isOnItsWay = false;
       this.#input.isFree();
     } else if (this.#isOnItsWay && ahead > 0) {
-      // it got something newer from a connection that this one replaced, and ignores what is on its way
+      // The agent received newer routes from a previous session, so it ignores the update in flight.
       this.resync();
     }
     this.#tell();
@@ -142,7 +146,10 @@ type RoutesChange = {
   readonly leadsTo: Hashes;
 };
 
-/** The differences to the newest routes, by what a node has. Each is computed once and shared by all nodes that need it. */
+/**
+ * Caches the updates to the newest routes, keyed by the routes that a node has. Each update is computed once and shared
+ * by all nodes that need it.
+ */
 export class RoutesChanges {
   #version = -1;
   readonly #made = new Map<string, RoutesChange | undefined>();
@@ -155,7 +162,10 @@ export class RoutesChanges {
   }
 }
 
-/** `isBased`: the node has routes already, so nothing is sent if nothing differs. */
+/**
+ * Returns the sections to put and to drop. Returns undefined if nothing differs and the node already has routes
+ * (`hasBase`).
+ */
 function differenceOf(
   sent: Hashes,
   sections: Routes["sections"],
@@ -181,7 +191,10 @@ function inFrames(
   });
 }
 
-/** Splits the sections into parts. There is at least one part, and no part is empty unless there are no sections. */
+/**
+ * Splits the sections into parts of limited size. Returns at least one part, which is empty only if there are no
+ * sections.
+ */
 function inParts(put: Routes["sections"]): readonly Routes["sections"][] {
   const parts: Record<string, Routes["sections"][string]>[] = [{}];
   let bytes = 0;

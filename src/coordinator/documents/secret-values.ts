@@ -1,9 +1,9 @@
-// The values of secrets for nodes. A node gets a value only while it runs a task that uses the secret.
+// Looks up secret values for nodes. A node receives a value only while it runs a task that uses the secret.
 
 import { secretValuesOf } from "../../core/model/secret.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
 
-/** The value as Base64, if one of these tasks uses the secret. */
+/** Returns the decrypted value as Base64, or undefined if none of these tasks uses the secret. */
 export function secretOf(
   state: State,
   taskIds: Iterable<string>,

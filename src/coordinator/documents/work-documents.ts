@@ -1,5 +1,5 @@
-// The work of one node as sections with hashes, built from the committed state when a session needs it. Sections are cached by record: records are
-// immutable, so an unchanged record has an unchanged section.
+// Builds a node's assignments as hashed sections from the committed state. Task sections are cached per record: records
+// are immutable, so an unchanged record yields an unchanged section.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
@@ -31,7 +31,10 @@ export class WorkDocuments {
     this.#input = input;
   }
 
-  /** All sections of a node's current work; none if the node does not exist. `taskIds` are the tasks placed there. */
+  /**
+   * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
+   * it.
+   */
   sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Work["sections"] {
     const node = state.node.get(id);
     if (node === undefined) return {};
@@ -62,7 +65,7 @@ export class WorkDocuments {
     return { hash: this.#input.hasher.hash(JSON.stringify(content)), content };
   }
 
-  /** The hash covers the encrypted texts. With a hash of the passwords, they could be guessed. */
+  /** Hashes the encrypted logins, because a hash of the plain passwords would allow guessing them. */
   #logins(state: State): Section {
     const sealed = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
     const logins: Record<string, LoginsWork["logins"][string]> = {};
@@ -77,7 +80,10 @@ function pinOf(state: State, volumeName: string): VolumePin | undefined {
   return undefined;
 }
 
-/** The content of a config as Base64, if one of these tasks mounts it, or a volume whose initial content it is. */
+/**
+ * Returns a config's content as Base64, but only if one of these tasks mounts the config or a volume that is
+ * initialised from it.
+ */
 export function configOf(state: State, taskIds: Iterable<string>, config: string): string | undefined {
   const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(config) === true);
   const names = new Set(volumes.map(({ name }) => name));

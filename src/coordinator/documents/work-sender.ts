@@ -1,5 +1,5 @@
-// Sends a node's assignments over one session. It knows what the agent has, and sends the difference. Small changes are sent at once. A large one is
-// sent in parts, and each waits until the agent has stored the one before it.
+// Sends a node's assignments over one session, as deltas against the agent's version. Small changes are sent
+// immediately. A large change is sent in parts, and each part waits until the agent has stored the previous one.
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
@@ -22,16 +22,16 @@ export type WorkSenderInput = {
 
 export class WorkSender {
   readonly #input: WorkSenderInput;
-  /** Hash of each section that the agent has, or will have when it has read everything that was sent. */
+  /** The hash of each section that the agent will have once it has read everything sent. */
   readonly #sent: Map<string, string>;
   readonly #sizes = new WeakMap<Section, number>();
-  /** The agent's position when it has read everything that was sent. */
+  /** The version that the agent will have once it has read everything sent. */
   #position: WorkPosition | undefined;
   #target: WorkPosition | undefined;
-  /** The position that the agent reported last. */
+  /** The version that the agent last reported. */
   #received: WorkPosition | undefined;
   #unconfirmedBytes = 0;
-  /** More parts follow, or a change waits for the agent's confirmation of earlier ones. */
+  /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
   #isPending = false;
   #problems: readonly string[] = [];
 
@@ -41,17 +41,17 @@ export class WorkSender {
     this.#sent = new Map(Object.entries(heldHashes));
   }
 
-  /** The agent knows all changes up to the last `sendChanges` once it holds this position. Undefined before the first call. */
+  /** An agent with this version has all changes up to the last `sendChanges`. Undefined before the first call. */
   get target(): WorkPosition | undefined {
     return this.#target;
   }
 
-  /** One sentence for each service whose tasks are too large to be sent. */
+  /** One error message for each service whose tasks are too large to send. */
   get problems(): readonly string[] {
     return this.#problems;
   }
 
-  /** Sends what the agent does not have yet, or the next part of it. */
+  /** Sends the sections that the agent lacks, or the next part of them. */
   sendChanges(): void {
     const { revision, sections } = this.#input.now();
     const missing = this.#missingOf(sections);
@@ -66,7 +66,7 @@ export class WorkSender {
     this.#isPending = true;
     if (this.#unconfirmedBytes > UNCONFIRMED_WORK_BYTES || this.#input.isStreamFull()) return;
     const { put, known, bytes, isLast } = nextWorkPart(missing, base === undefined ? this.#input.statusOf : undefined);
-    // only the last part advances the position, because the position says which changes the agent knows
+    // Only the last part advances the version, because the version states which changes the agent has in full.
     const position = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
     const rest = base === undefined ? { known } : { base };
@@ -79,8 +79,9 @@ export class WorkSender {
   }
 
   /**
-   * The agent reports what it has stored. Parts share one position, so the report may be about an earlier part. That is why `sendChanges` also asks
-   * the stream; the report about the frame that waits there continues the sending.
+   * Records the version that the agent has stored. Parts share one version, so the report may refer to an earlier part.
+   * `sendChanges` therefore also checks whether the stream is full. If it is, the report for the buffered frame resumes
+   * sending.
    */
   confirm(received: WorkPosition): void {
     this.#received = received;
@@ -89,7 +90,7 @@ export class WorkSender {
     if (this.#isPending) this.sendChanges();
   }
 
-  /** The agent cannot apply the difference, so it gets everything. */
+  /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
     this.#sent.clear();
     this.#position = undefined;
@@ -97,13 +98,18 @@ export class WorkSender {
     this.sendChanges();
   }
 
-  /** It got newer assignments from a session that this one replaced, and would ignore a part without an answer. */
+  /**
+   * True if the agent received newer assignments from a previous session. It would then ignore a part without replying.
+   */
   #isAgentAhead(): boolean {
     if (this.#received === undefined || this.#position === undefined) return false;
     return comparePositions(this.#received, this.#position) > 0;
   }
 
-  /** The sections that the agent lacks and can read. One that it cannot read would end the session, and block all others. */
+  /**
+   * Returns the sections that the agent lacks, except oversized ones. An oversized section would close the session and
+   * block all others.
+   */
   #missingOf(sections: Work["sections"]): readonly SizedSection[] {
     const missing = Object.entries(sections)
       .filter(([key, { hash }]) => this.#sent.get(key) !== hash)

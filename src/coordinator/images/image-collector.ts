@@ -1,4 +1,4 @@
-// Deletes stored images that no service needs, and then their layers on the disk of the coordinator.
+// Deletes stored images that no service needs, then deletes their layers from the coordinator's disk.
 
 import { collectImages } from "../../core/commands/images.ts";
 import { blobsOf } from "../../core/model/image.ts";
@@ -22,7 +22,7 @@ export class ImageCollector extends Controller {
     const needed = (): ReadonlySet<string> =>
       new Set([...queue.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
     const before = needed();
-    // a push may end during the sweep
+    // Check the current state too, because a push may finish during the sweep.
     await this.#blobs.sweep((digest) => before.has(digest) || needed().has(digest), clock.nowMs());
     return COLLECT_EVERY_MS;
   }

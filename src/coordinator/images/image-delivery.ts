@@ -1,5 +1,5 @@
-// Sends stored images to the nodes whose tasks wait for them, and tells the nodes which images to keep.
-// All work follows from the state, so a restart or a lost connection only repeats a step.
+// Sends stored images to the nodes whose tasks are waiting for them, and sends each node the list of images to keep.
+// All work is derived from the state, so a restart or a lost connection only repeats a step.
 
 import { keptReferences } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -13,9 +13,9 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { ImageHosts } from "./image-hosts.ts";
 
-/** A node that has reconnected is found at most this late. */
+/** The maximum delay before a reconnected node is noticed. */
 const IDLE_CHECK_MS = 60_000;
-/** While a task is being prepared, its image is offered so often: the agent may have started again. */
+/** While a task is preparing, its image is offered at this interval, because the agent may have restarted. */
 const OFFER_EVERY_MS = 2_000;
 
 export type ImageDeliveryInput = {
@@ -25,9 +25,9 @@ export type ImageDeliveryInput = {
 
 export class ImageDelivery extends Controller {
   readonly #input: ImageDeliveryInput;
-  /** By node, the list of kept images that the node has applied. */
+  /** The list of images to keep that each node last applied, keyed by node ID. */
   readonly #cleaned = new Map<string, string>();
-  /** While the cluster uses no stored image, only changes of images wake the controller. */
+  /** False while the cluster uses no stored image. Then only image changes wake the controller. */
   #isInUse = true;
 
   constructor(context: ControllerContext, input: ImageDeliveryInput) {
@@ -92,7 +92,7 @@ export class ImageDelivery extends Controller {
   }
 }
 
-/** By node, the stored images of the tasks that it prepares. */
+/** Returns the stored images that preparing tasks need, keyed by node ID. */
 function awaitedImages({ state }: World): ReadonlyMap<string, ReadonlySet<string>> {
   const awaited = new Map<string, Set<string>>();
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {

@@ -1,4 +1,4 @@
-// The calls to agents that concern stored images, over the connection for large data.
+// Wraps the agent requests for stored images. They use the SSH connection for bulk data.
 
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -8,17 +8,20 @@ import { gzipped } from "../../images/streams.ts";
 import { writeArchive } from "../../images/write-archive.ts";
 import type { AgentClient } from "../agent-client/client.ts";
 
-/** The coordinator compresses for each node, so it must be cheap. */
+/** The coordinator compresses the image again for each node, so the level must be low. */
 const GZIP_LEVEL = 2;
 
 export type ImageHosts = {
   offer(node: Node, offer: ImageOffer): Promise<OfferAnswer>;
-  /** Resolves with the bytes that were sent, once the engine has the image. */
+  /** Resolves with the number of bytes sent, once the engine has loaded the image. */
   load(node: Node, image: StoredImage, knownLayers: number): Promise<number>;
   keep(node: Node, kept: KeptImages): Promise<KeptAnswer>;
 };
 
-/** The requests have no time limit: the agent has one for its engine, and the connection ends when the agent or its host is gone. */
+/**
+ * The requests have no timeout. The agent has its own timeout for the engine, and the connection closes if the agent or
+ * its host dies.
+ */
 export function createImageHosts(client: AgentClient, blobs: BlobSource): ImageHosts {
   return {
     offer: (node, offer) => client.json(node, "offerImage", { json: offer }),

@@ -1,5 +1,5 @@
-// The start of a coordinator: first adds its epoch to the chain, then makes sure that the cluster record, the signing key and the SSH key exist. They
-// are created at the first start.
+// Handles the start of a coordinator: appends its epoch to the chain, and at the first start creates the cluster
+// record, the signing key and the SSH key.
 
 import { createIssuerKey } from "../../auth/keys.ts";
 import { seal } from "../../auth/seal.ts";
@@ -14,10 +14,10 @@ import type { Signer } from "../../ports/signer.ts";
 import type { Loaded, Store } from "../../ports/store.ts";
 import { createKeyPair } from "../../ssh/key-pair.ts";
 
-/** How many starts agents are told about. A node that missed more than this must be joined again. */
+/** The number of recent epochs that are sent to agents. A node that has missed more must be joined again. */
 const PRESENTED_EPOCHS = 1_000;
 
-/** Saves this start in the chain, and returns the chain as agents see it. */
+/** Appends a new epoch to the stored chain, and returns the part of the chain that is sent to agents. */
 export async function beginEpoch(store: Store, loaded: Loaded, random: Random): Promise<EpochChain> {
   const newest = loaded.chain.at(-1)?.epoch ?? 0;
   const next = { epoch: newest + 1, nonce: idFromBytes(random.bytes(ID_BYTES)) };
@@ -25,7 +25,7 @@ export async function beginEpoch(store: Store, loaded: Loaded, random: Random): 
   return [...loaded.chain, next].slice(-PRESENTED_EPOCHS);
 }
 
-/** The records that every cluster needs, as changes; none after the first start. */
+/** Returns the changes that create the records every cluster needs. Empty after the first start. */
 export async function initialRecords(
   state: State,
   input: {
@@ -65,13 +65,13 @@ export async function initialRecords(
   return changes;
 }
 
-/** A new signing key, with its private part encrypted. */
+/** Creates a signing key and encrypts its private part. */
 export async function newIssuerKey(secretKey: Uint8Array, clock: Clock): Promise<IssuerKey> {
   const { kid, publicJwk, privateJwk } = await createIssuerKey();
   return { id: kid, publicJwk, sealedPrivateJwk: seal(secretKey, privateJwk), createdAtMs: clock.nowMs() };
 }
 
-/** Creates signers that use the newest of their keys. `unseal` decrypts the private parts. */
+/** Returns a factory for signers that use the newest of the given keys. `unseal` decrypts the private parts. */
 export function issuerSigners(unseal: (sealed: string) => string): (keys: () => readonly IssuerKey[]) => Signer {
   return (keys) =>
     createSigner(() =>

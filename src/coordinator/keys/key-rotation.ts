@@ -1,5 +1,5 @@
-// Rotates the signing key without a restart. There is a new key every month. Old keys are kept as long as tokens that they signed may be in use. A
-// pure function decides what to do; this loop only calls it regularly.
+// Rotates the signing key every month, without a restart. An old key is kept while tokens that it signed may be in use.
+// Pure functions decide what to do, and the controller calls them periodically.
 
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
@@ -7,7 +7,7 @@ import type { Draft } from "../commit-queue.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;
-/** A key signs for a month. */
+/** A key is used for signing for one month. */
 export const KEY_LIFE_MS = 30 * DAY_MS;
 /** Old keys are kept this long, so that nodes that were disconnected for a shorter time can still verify the coordinator. */
 export const KEY_KEPT_MS = 100 * DAY_MS;
@@ -35,7 +35,7 @@ function isBy(key: IssuerKey, token: UserToken): boolean {
   return token.createdAtMs >= key.createdAtMs && token.createdAtMs <= (key.retiredAtMs ?? Number.POSITIVE_INFINITY);
 }
 
-/** The changes of one rotation. Pure. */
+/** Returns the changes for one rotation. Pure. */
 export function rotate(
   state: State,
   nowMs: number,
@@ -54,7 +54,7 @@ export function rotate(
   return { changes, result: undefined };
 }
 
-/** Checks at the start and then every hour. */
+/** Checks the keys at start-up and then every hour. */
 export class KeyRotation extends Controller {
   readonly #newKey: () => Promise<IssuerKey>;
 

@@ -1,4 +1,5 @@
-// Makes the recovery key at the first start of a cluster, or of this version, and keeps it encrypted with the rest of the state.
+// Loads the recovery key, or creates it if the cluster has none yet. The key is stored encrypted with the rest of the
+// state.
 
 import { newRecoveryKey } from "../../auth/recovery-key.ts";
 import { seal, unseal } from "../../auth/seal.ts";

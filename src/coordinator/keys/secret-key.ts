@@ -1,6 +1,7 @@
-// The key that encrypts private data in the store: 32 random bytes in a separate file, so that a copy of the database alone reveals no secrets. If
-// only one of key and database exists, davit refuses to start and creates no new cluster. A new key has another name until its cluster is saved, so
-// that an interrupted first start can be repeated.
+// Manages the key that encrypts private data in the store. It is 32 random bytes in a separate file, so that a copy of
+// the database alone reveals no secrets. If only the key or only the database exists, davit refuses to start instead of
+// creating a new cluster. A new key has a temporary file name until its cluster is saved, so that an interrupted first
+// start can be repeated.
 
 import {
   chmodSync,
@@ -22,7 +23,10 @@ const KEY = "secret.key";
 const NEW_KEY = "secret.key.new";
 const DATABASE = "davit.db";
 
-/** Call it before the database is opened, because opening creates an empty one. Throws if only the key of a cluster exists. */
+/**
+ * Throws if the key exists but the database does not. Call it before opening the database, because opening creates an
+ * empty one.
+ */
 export function checkDataDir(dataDir: string): void {
   const [key, database] = [join(dataDir, KEY), join(dataDir, DATABASE)];
   if (existsSync(key) && !existsSync(database)) throw missing(database, `${key} exists, but ${DATABASE} is missing`);
@@ -44,7 +48,7 @@ export function loadSecretKey(dataDir: string, random: Random, hasCluster: boole
   return readKey(newKey);
 }
 
-/** Gives a new key its final name. Call it when its cluster is saved. */
+/** Renames a new key to its final file name. Call it once the cluster is saved. */
 export function keepSecretKey(dataDir: string): void {
   if (existsSync(join(dataDir, KEY))) return;
   renameSync(join(dataDir, NEW_KEY), join(dataDir, KEY));
@@ -66,7 +70,9 @@ function readKey(path: string): Uint8Array {
   });
 }
 
-/** Writes a file for its owner only. It is on the disk when this returns: a key must be there before anything is encrypted with it. */
+/**
+ * Writes a file that only its owner can read, and syncs it. A key must be on disk before anything is encrypted with it.
+ */
 export function writePrivate(path: string, bytes: Uint8Array): void {
   const file = openSync(path, "w", 0o600);
   writeFileSync(file, bytes);

@@ -1,4 +1,5 @@
-// The tokens between coordinator and agents: their claims, and the claims that an answer must have. Signing is behind ports.
+// Creates the tokens that the coordinator sends to agents, and checks the claims in an agent's reply. Signing and
+// verification are injected.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Epoch } from "../../core/model/lease.ts";
@@ -8,24 +9,32 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Signer, Verifier } from "../../ports/signer.ts";
 import type { SessionTrust } from "../nodes/node-session.ts";
 
-/** A token is used immediately. The agent checks its expiry by the coordinator's time, so a wrong clock on the node does not matter. */
+/**
+ * Tokens are used immediately. The agent checks expiry against the coordinator's time, so a wrong clock on the node
+ * does not matter.
+ */
 const TOKEN_LIFE_S = 60;
 
 export type TrustInput = {
   readonly cluster: Cluster;
   readonly epoch: Epoch;
   readonly clock: Clock;
-  /** Signs with the newest of the cluster's keys, or with the newest of the given ones if any still exists. */
+  /**
+   * Returns a signer for the newest of the given keys. If none of them still exists, it uses the cluster's newest key.
+   */
   readonly signerFor: (keyIds: readonly string[] | undefined) => Signer;
-  /** A verifier for signatures of one key (JWK text). */
+  /** Returns a verifier for one public key (JWK text). */
   readonly verifierOf: (publicJwk: string) => Verifier;
   readonly issuerKeys: () => readonly string[];
 };
 
 export type Trust = SessionTrust & {
-  /** A token to ask a node what it has, before it obeys this coordinator. It contains the agent's challenge. */
+  /**
+   * Creates a token for reading a node's stored state before the node accepts this coordinator. It contains the agent's
+   * challenge.
+   */
   readonly heldToken: (node: Node, challenge: string, knownKeys: readonly string[] | undefined) => Promise<string>;
-  /** A short-lived token for one agent and one scope. */
+  /** Creates a short-lived token for one agent and one scope. */
   readonly agentToken: (node: Node, scope: string) => Promise<string>;
 };
 
@@ -69,7 +78,7 @@ export function createTrust(input: TrustInput): Trust {
     issuerKeys: input.issuerKeys,
     checkWelcome: async (node, token, challenge) => {
       const claims = await input.verifierOf(node.agentKey).verify(token);
-      // the challenge makes it valid once; no expiry, because the node's clock may be wrong
+      // The challenge prevents replay. Expiry is not checked, because the node's clock may be wrong.
       if (claims.iss === node.id && claims.aud === "coordinator" && claims.challenge === challenge) return;
       throw new DavitError(
         "unauthenticated",

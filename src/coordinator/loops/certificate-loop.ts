@@ -1,5 +1,6 @@
-// Sees to it that every host name of a route has its certificate: the cluster's own at once, an ACME server's one at a time, each renewed
-// before it ends. What is due is decided by a pure plan over the state; what became of it is a record, so a restart goes on from there.
+// Issues a certificate for every host name in a route, and renews it before it expires. The internal CA issues
+// immediately, while ACME orders run one at a time. A pure function decides which certificates are due. Results are
+// stored, so the work continues after a restart.
 
 import { certificateKeyOf, failed, forgotten, issued, proving, type Sealed } from "../../core/ingress/changes.ts";
 import { type CertificateNeed, planCertificates } from "../../core/ingress/plan-certificates.ts";
@@ -19,20 +20,23 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 const DAY_MS = 86_400_000;
 const AUTHORITY_LIFE_MS = 3_650 * DAY_MS;
 const OWN_LIFE_MS = 90 * DAY_MS;
-/** A node that has not taken over a challenge by then is asked in vain. */
+/** How long to wait for all nodes to serve a challenge before validation starts anyway. */
 const IN_FORCE_WITHIN_MS = 10_000;
 const LOOK_MS = 100;
-/** After a look that failed, say because the disk was full. */
+/** Delay after a failed run, for example because the disk was full. */
 const RETRY_MS = 30_000;
-/** Timers bear no more; and a clock that was set is noticed. */
+/** Timers cannot handle very long delays, and regular wake-ups also catch clock jumps. */
 const MAX_SLEEP_MS = 3_600_000;
 
-/** A server without advice is asked again after so long, and one with it not more often than this. */
+/**
+ * Delay before asking again if the ACME server gave no renewal advice. `MIN_ADVICE_INTERVAL_MS` is the shortest
+ * interval in any case.
+ */
 const ADVICE_RETRY_MS = 6 * 3_600_000;
 const MIN_ADVICE_MS = 600_000;
 
 type Advice = {
-  /** Of the certificate that it is about. */
+  /** Identifies the certificate that the advice applies to. */
   readonly notBeforeMs: number | undefined;
   readonly window: RenewalAdvice | undefined;
   readonly askedAtMs: number;
@@ -45,17 +49,20 @@ export type CertificateLoopInput = {
   readonly dnsHook?: DnsHook | undefined;
   readonly seal: (text: string) => string;
   readonly unseal: (sealed: string) => string;
-  /** A number from 0 to 1, always the same for a name. */
+  /** Maps a name to a stable number from 0 to 1. */
   readonly unitOf: (name: string) => number;
-  /** Names of the nodes in reach that have not applied the routes of a revision. */
+  /** Returns the names of the connected nodes that have not yet applied the routes of a revision. */
   readonly lagging: (revision: number) => readonly string[];
-  /** Why nodes do not serve HTTP, by name. */
+  /** Returns the errors that keep nodes from serving HTTP, keyed by node name. */
   readonly troubles: () => ReadonlyMap<string, string>;
 };
 
 export class CertificateLoop extends Controller {
   readonly #input: CertificateLoopInput;
-  /** What its server advises for each certificate, by name, and until when that is good. Forgotten with a restart: then it is asked again. */
+  /**
+   * The ACME server's renewal advice, keyed by certificate name. It is kept only in memory and fetched again after a
+   * restart.
+   */
   readonly #advice = new Map<string, Advice>();
 
   constructor(context: ControllerContext, input: CertificateLoopInput) {
@@ -72,7 +79,7 @@ export class CertificateLoop extends Controller {
     if (forget.length > 0) await queue.commit((state) => forgotten(state, forget));
     for (const need of get.filter(({ source }) => source === "internal")) await this.#vouch(need);
     const [first] = get.filter(({ source }) => source === "acme");
-    // one order at a time, because public servers limit the rate of requests
+    // Run one order at a time, because public ACME servers have rate limits.
     if (first !== undefined) this.jobs.run("order", () => this.#issue(first));
     for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
     const unadvised = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
@@ -85,7 +92,10 @@ export class CertificateLoop extends Controller {
     return advice?.notBeforeMs === notBeforeMs ? advice?.window : undefined;
   }
 
-  /** Asks about each certificate whose advice is old. What does not answer is asked again later; renewal does without. */
+  /**
+   * Fetches renewal advice for these certificates. A failed request is retried later, and renewal also works without
+   * advice.
+   */
   async #askAdvice(records: readonly Certificate[]): Promise<undefined> {
     for (const record of records) if (!this.isStopped) await this.#askAbout(record);
   }
@@ -93,7 +103,7 @@ export class CertificateLoop extends Controller {
   #needsAdvice({ id, source, sealedPem, notBeforeMs }: Certificate): boolean {
     const known = this.#advice.get(id);
     const nowMs = this.context.clock.nowMs();
-    // also for a new certificate: a server that always advises a renewal must not cause an endless series of orders
+    // This also applies to a new certificate, so that a server that always advises renewal cannot cause endless orders.
     if (known !== undefined && nowMs < known.askedAtMs + MIN_ADVICE_MS) return false;
     const isGood = known?.notBeforeMs === notBeforeMs && nowMs < (known?.goodUntilMs ?? 0);
     return source === "acme" && sealedPem !== undefined && !isGood;
@@ -112,7 +122,7 @@ export class CertificateLoop extends Controller {
     this.#advice.set(id, { notBeforeMs, window, askedAtMs: clock.nowMs(), goodUntilMs: clock.nowMs() + goodForMs });
   }
 
-  /** A certificate of the cluster's own authority. */
+  /** Issues a certificate from the cluster's internal CA. */
   async #vouch(need: CertificateNeed): Promise<void> {
     const { queue, clock } = this.context;
     const { maker, seal, unseal } = this.#input;
@@ -190,7 +200,10 @@ export class CertificateLoop extends Controller {
     }
   }
 
-  /** Resolves when it can be looked at, with what may be in its way. */
+  /**
+   * Publishes the challenge response and resolves when the ACME server can validate it. Returns text about problems on
+   * nodes, to append to an error message.
+   */
   async #prove(need: CertificateNeed, proof: Proof, cleanups: (() => Promise<void>)[]): Promise<string> {
     const { queue, clock } = this.context;
     const { lagging, troubles, dnsHook } = this.#input;

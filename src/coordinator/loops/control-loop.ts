@@ -1,5 +1,5 @@
-// Looks at the world and commits what the planner says, until the planner says nothing more. It takes no arguments: a wake-up means
-// "look again", so a lost wake-up costs time and nothing else. One look is under way at a time; time-based steps wake it exactly.
+// Runs the planner and commits its steps until the plan is empty. Each run starts from the current state, so a missed
+// wake-up only causes a delay. One run is active at a time, and time-based steps schedule an exact wake-up.
 
 import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
 import type { NextTick } from "../../core/model/job.ts";
@@ -12,31 +12,40 @@ import type { Random } from "../../ports/random.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
 
-/** Passes of the planner before a commit: each sees what the one before did. A plan that does not come to rest in so many is a bug, and is said to be one. */
+/**
+ * Maximum number of planner passes per commit. Each pass sees the result of the previous one. A plan that does not
+ * converge within this limit is a bug and is logged as an error.
+ */
 const MAX_PASSES = 20;
-/** Steps of one look: more are committed in several, so that heartbeats and users get their turn in between. */
+/**
+ * Maximum number of steps per commit. Larger plans are split, so that heartbeats and user requests are handled in
+ * between.
+ */
 const MAX_STEPS = 500;
-/** A look that took longer is followed by a rest as long as itself: observations that pour in must not keep the loop planning. */
+/**
+ * A run that takes longer is followed by a pause of the same length, so that a flood of status reports cannot keep the
+ * planner busy.
+ */
 const LONG_LOOK_MS = 20;
-/** After a look that failed. A refused commit is rare, and an error that stays must not fill the log. */
+/** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
 const RETRY_MS = 1_000;
-/** The longest sleep: "look again" now and then costs microseconds, and an overlooked wake-up then costs at most this. */
+/** Maximum time between runs. An idle run costs microseconds, and this bounds the delay after a missed wake-up. */
 const MAX_SLEEP_MS = 30_000;
-/** While services are left that nobody looked at for long: some at a time. */
+/** Time between runs while services are overdue for their periodic recheck. Each run rechecks only a few. */
 const RECHECK_SLEEP_MS = 1_000;
 
 export type ControlLoopInput = {
   readonly random: Random;
   readonly nextTick: NextTick;
-  /** Called when a look has left nothing to do until something changes. */
+  /** Called after a run if nothing is left to do until the next change. */
   readonly onRest: () => void;
 };
 
-/** What one look found: sentences of its steps, and the date of the next. */
+/** The result of one run: descriptions of its steps, and the time of the next run. */
 type Look = {
   readonly steps: string[];
   readonly wakeAtMs: number | undefined;
-  /** Not all that is to be done: look again at once. */
+  /** True if the plan hit the step limit, so another run must follow immediately. */
   readonly isCut: boolean;
   readonly tookMs: number;
 };
@@ -54,7 +63,7 @@ export class ControlLoop extends Controller {
     this.#upToDate = new UpToDateServices(context.queue.state);
   }
 
-  /** Nothing is to be done until something changes, or until its time comes. */
+  /** True if there is nothing to do until the next change or scheduled wake-up. */
   get isAtRest(): boolean {
     return !this.isReconciling && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.context.clock.nowMs();
   }
@@ -65,7 +74,7 @@ export class ControlLoop extends Controller {
     this.wake();
   }
 
-  /** Call it with each commit, in order. */
+  /** Call it for each commit, in order. */
   follow(changes: readonly Change[]): void {
     this.#upToDate.follow(changes);
   }
@@ -86,7 +95,7 @@ export class ControlLoop extends Controller {
     try {
       return (await queue.commit((state) => this.#draft(state))).result;
     } catch (error) {
-      // the cache may describe changes that were never committed
+      // The cache may reflect changes that were never committed.
       this.#upToDate.forget();
       this.#wakeAtMs = clock.nowMs() + RETRY_MS;
       throw error;
@@ -107,7 +116,7 @@ export class ControlLoop extends Controller {
       rechecked ??= this.#upToDate.recheckOldest(nowMs, startedMs);
       const found = plan(world, nowMs, newId, nextTick, { limit: MAX_STEPS, isSettled });
       this.#upToDate.add(found.settled, startedMs);
-      // what another change of its group makes is not followed yet
+      // Check only on the committed state: the cache has not yet seen the changes of other mutations in the same batch.
       if (isFirst && on === this.context.queue.state) this.#checkOverlooked(rechecked, found, on);
       return found;
     };
@@ -125,7 +134,7 @@ export class ControlLoop extends Controller {
     return { changes, events, result: { steps, wakeAtMs, isCut, tookMs } };
   }
 
-  /** Logs work for a service whose change was overlooked: it is done now, but late. */
+  /** Logs an error if a periodic recheck finds work. The cache then missed a change, and the work is done late. */
   #checkOverlooked(rechecked: readonly string[], { steps, settled }: Plan, state: State): void {
     if (rechecked.length === 0 || steps.length >= MAX_STEPS) return;
     const found = new Set<string>(settled.map(({ id }) => id));
@@ -136,7 +145,9 @@ export class ControlLoop extends Controller {
       });
   }
 
-  /** Applies plans to a copy until nothing is left, or until there is enough for one commit. Gives the last plan. */
+  /**
+   * Applies plans to a copy of the state until the plan is empty or the step limit is reached. Returns the last plan.
+   */
   #untilRest(scratch: MutableState, first: Plan, planOf: (on: State) => Plan, done: Done): Plan {
     let next = first;
     while (next.steps.length > 0) {
@@ -161,7 +172,7 @@ export class ControlLoop extends Controller {
     return next;
   }
 
-  /** Until the date that the last plan named, the one that found nothing left to do. */
+  /** Returns the delay until the wake-up time that the last plan requested, capped so that rechecks still run. */
   #sleepMs(): number {
     const { clock } = this.context;
     const delayMs = (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) - clock.nowMs();

@@ -1,4 +1,5 @@
-// Compares the nodes' runtimes for functions whenever something about a node is committed, and once at the start.
+// Checks the nodes' function runtime revisions at start-up and after each change to a node, and commits the resulting
+// updates to functions.
 
 import { followRuntime } from "../../core/commands/function-runtime.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -1,5 +1,5 @@
-// Lets services fall asleep that nobody calls, and wakes them. When each was called last is kept in memory: a new start of the coordinator counts
-// as a call of all.
+// Scales idle services to zero, and wakes them when they receive traffic. The time of each service's last activity is
+// kept only in memory, so a coordinator restart resets all idle timers.
 
 import { fallAsleep, mayFallAsleep, planScale, wakeUp } from "../../core/commands/asleep.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -7,7 +7,7 @@ import type { NodeId, ServiceId } from "../../core/model/ids.ts";
 import type { Called } from "../../core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** A node that was out of touch may be back. */
+/** Check periodically, because a disconnected node may have returned. */
 const LOOK_MS = 5_000;
 
 export class ScaleLoop extends Controller {
@@ -21,7 +21,7 @@ export class ScaleLoop extends Controller {
     });
   }
 
-  /** A node's agent says what is called there. */
+  /** Records an agent's report of which services receive traffic on its node, and wakes the sleeping ones. */
   called(nodeId: NodeId, { waiting, active }: Pick<Called, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;
     const nowMs = clock.bootMs();
@@ -42,7 +42,7 @@ export class ScaleLoop extends Controller {
       if (service === undefined || !mayFallAsleep(queue.state, service)) this.#calledAtMs.delete(id);
     }
     const calledAtMs = (id: ServiceId): number => {
-      // one that has just been woken, deployed or changed counts as called
+      // A service that has just been woken, deployed or changed counts as active now.
       const atMs = this.#calledAtMs.get(id) ?? nowMs;
       this.#calledAtMs.set(id, atMs);
       return atMs;

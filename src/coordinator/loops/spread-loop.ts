@@ -1,5 +1,6 @@
-// Gives services their spread back: where all tasks of one are on one node although others have had room for a while, some move. How long
-// there was room is kept in memory, so a new start of the coordinator begins that time anew; the moves are stored, and go on after it.
+// Spreads a service out again if all its tasks run on one node and other nodes have had free capacity for a while. That
+// waiting time is kept only in memory, so a coordinator restart resets it. Moves that have started are stored and
+// continue after a restart.
 
 import type { ServiceId } from "../../core/model/ids.ts";
 import type { Service } from "../../core/model/records.ts";
@@ -8,18 +9,24 @@ import { spanOf } from "../../core/facts/rollouts.ts";
 import { areTasksMoving, crowdedServices } from "../../core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** Other nodes must have had room for so long: longer than a host takes to boot, or a user to look after what failed. */
+/**
+ * How long other nodes must have had free capacity. It is longer than a host needs to boot, or a user needs to
+ * investigate a failure.
+ */
 export const ROOM_MS = 300_000;
-/** Moves that do not work end where they began. Each further attempt waits twice as long; after these none follows until the service changes. */
+/**
+ * A failed move leaves the task on its old node. Each further attempt waits twice as long. After the last attempt, none
+ * follows until the service changes.
+ */
 export const MAX_ATTEMPTS = 3;
 const LOOK_MS = 10_000;
 
-/** One service whose tasks are all on one node. */
+/** Tracking data for a service whose tasks all run on one node. */
 type Watched = {
-  /** What it runs: another version is worth new attempts. */
+  /** Identifies the service's version. A new version resets the attempt count. */
   readonly runs: string;
   readonly attempts: number;
-  /** Since when others have room, in boot time; undefined: they have none. */
+  /** The boot time since which other nodes have had free capacity, or undefined if they have none. */
   readonly roomSinceMs: number | undefined;
 };
 

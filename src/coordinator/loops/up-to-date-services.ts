@@ -1,23 +1,23 @@
-// Which services need no new plan: an earlier one found nothing to do, and nothing that it depended on has changed since. To plan a service without need
-// costs little; to leave one out wrongly would leave work undone. So a change of unknown effect makes all services be planned again, and each is
-// planned again from time to time anyway.
+// Caches which services the planner can skip: their last plan was empty, and its inputs have not changed since.
+// Planning a service needlessly is cheap, but skipping one wrongly leaves work undone. So a change with unknown effects
+// clears the cache, and every service is also rechecked periodically.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
 import type { Presence, State, World } from "../../core/model/world.ts";
 import type { Settled } from "../../core/plan/plan.ts";
 
-/** A service is planned again after this time (boot time). If a change was overlooked, its work is late by that much at most. */
+/** A service is planned again after this time (boot clock). This bounds the delay if the cache misses a change. */
 const RECHECK_AFTER_MS = 30_000;
-/** The most services that one plan checks again: with a hundred tasks each that takes some milliseconds. */
+/** Maximum number of services that one plan rechecks. With a hundred tasks each, this takes a few milliseconds. */
 const RECHECKED_AT_ONCE = 20;
 
 export class UpToDateServices {
-  /** By the service's id; those that were planned longest ago are first. */
+  /** Keyed by service ID, least recently planned first. */
   readonly #upToDate = new Map<string, Settled & { readonly sinceMs: number }>();
-  /** Services whose plan depended on others: any change makes them be planned again. */
+  /** Services whose plan depended on the rest of the cluster. Any change invalidates them. */
   readonly #clusterWide = new Set<string>();
-  /** The service of each task: a status, and a task that is gone, do not say. */
+  /** The service ID of each task. Task statuses and task deletions do not include it. */
   readonly #serviceOf = new Map<string, string>();
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #failoverSuspended = false;
@@ -27,7 +27,10 @@ export class UpToDateServices {
     for (const task of state.task.values()) this.#serviceOf.set(task.id, task.serviceId);
   }
 
-  /** Which services a plan of this world need not look at. */
+  /**
+   * Invalidates entries after changes in node presence, then returns a predicate for the services that the planner can
+   * skip.
+   */
   of(world: World, nowMs: number): (id: string) => boolean {
     const { failoverSuspended, leaving = new Set() } = world;
     if (failoverSuspended !== this.#failoverSuspended || leaving.symmetricDifference(this.#leaving).size > 0)
@@ -42,7 +45,10 @@ export class UpToDateServices {
     };
   }
 
-  /** Removes the oldest, so that they are planned now. Returns those for which a plan finds nothing to do, unless a change was overlooked. */
+  /**
+   * Evicts the oldest entries, so that those services are planned now. Returns the IDs of those whose plan should be
+   * empty unless the cache missed a change.
+   */
   recheckOldest(nowMs: number, bootMs: number): readonly string[] {
     const rechecked: Settled[] = [];
     for (const one of this.#upToDate.values()) {
@@ -54,13 +60,13 @@ export class UpToDateServices {
     return rechecked.filter(isQuiet).map(({ id }) => id);
   }
 
-  /** Whether more services are due than one plan checks again. */
+  /** True if any service is still overdue for its periodic recheck. */
   hasOldOnes(bootMs: number): boolean {
     const [first] = this.#upToDate.values();
     return first !== undefined && isOld(first, bootMs);
   }
 
-  /** What a plan has found. Call it before any change that comes after that plan is followed. */
+  /** Adds the services that a plan found up to date. Call it before tracking any change made after that plan. */
   add(found: readonly Settled[], bootMs: number): void {
     for (const one of found) {
       this.#upToDate.delete(one.id);
@@ -70,7 +76,7 @@ export class UpToDateServices {
     }
   }
 
-  /** When the first of them must be looked at again; undefined: none by the passing of time. */
+  /** The earliest time at which a cached service must be planned again, or undefined if none has a wake-up time. */
   get nextMs(): number | undefined {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { wakeAtMs } of this.#upToDate.values())
@@ -78,19 +84,19 @@ export class UpToDateServices {
     return Number.isFinite(nextMs) ? nextMs : undefined;
   }
 
-  /** Everything is looked at again. */
+  /** Clears the cache, so that all services are planned again. */
   forget(): void {
     this.#upToDate.clear();
     this.#clusterWide.clear();
   }
 
-  /** Something changed that belongs to no service, such as the routes that nodes have applied. */
+  /** Invalidates the services that depend on cluster-wide data, such as the routes that nodes have applied. */
   recheckClusterWide(): void {
     for (const id of this.#clusterWide) this.#upToDate.delete(id);
     this.#clusterWide.clear();
   }
 
-  /** Call it with whatever changes the state that is planned on, committed or not. */
+  /** Call it for every change to the state that is used for planning, committed or not. */
   follow(changes: readonly Change[]): void {
     if (changes.length > 0) this.recheckClusterWide();
     for (const change of changes) {
@@ -110,10 +116,10 @@ export class UpToDateServices {
           break;
         case "serviceVersion":
         case "run":
-          // their keys begin with the service's
+          // These keys start with the service ID.
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;
-        // no service asks for them without looking at what others have, or none at all
+        // Only cluster-wide plans read these records, if any do, and those were invalidated above.
         case "volumePin":
         case "volumeCopy":
         case "image":
@@ -137,7 +143,7 @@ export class UpToDateServices {
     this.#serviceOf.set(id, task.serviceId);
   }
 
-  /** The presence of these nodes changed. */
+  /** Invalidates the services that depend on nodes whose presence has changed. */
   #meet(ids: readonly NodeId[]): void {
     this.recheckClusterWide();
     for (const { id, nodes } of this.#upToDate.values())

@@ -1,5 +1,6 @@
-// The binary that nodes run: this very program where the architecture is the same, else the one beside it. Packed once, when the first host
-// needs it, and kept in the data directory; joins read the packed file through one shared mapping, which is let go soon after the last of them.
+// Provides the agent binary that nodes run: this executable if the architecture matches, otherwise the binary next to
+// it. It is compressed on first use and cached in the data directory. Joins share one memory mapping of that file,
+// which is released soon after the last join.
 
 import { createHash } from "node:crypto";
 import { createWriteStream, existsSync } from "node:fs";
@@ -11,14 +12,19 @@ import type { Clock, Timer } from "../../ports/clock.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
 import { gzipParts, hashOfFile, type PackableBinary } from "../../ssh/bootstrap/binary.ts";
 
-/** `previous`: of the version that the coordinator had before its last upgrade. */
+/** With `previous`, returns the binary of the version that the coordinator ran before its last upgrade. */
 export type AgentBinaries = (architecture: Architecture, previous?: boolean) => Promise<PackableBinary>;
 
 const OWN: Architecture = process.arch === "arm64" ? "arm64" : "x64";
-/** The mapping counts as this process's memory while it is held: long enough for hosts that are joined one after another, no longer. */
+/**
+ * The mapping counts towards this process's memory, so it is kept only long enough for hosts that join one after
+ * another.
+ */
 const HELD_MS = 60_000;
 
-/** Gives the agent's binary for an architecture, packing each content at most once. `find` says where a binary is. */
+/**
+ * Returns a provider of agent binaries that compresses each binary at most once. `findBinary` returns a binary's path.
+ */
 export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof pathOf = pathOf): AgentBinaries {
   const hashes = new Map<string, Promise<string>>();
   const packing = new Map<string, Promise<void>>();
@@ -27,7 +33,7 @@ export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof 
   function hashOf(source: string): Promise<string> {
     const hash = hashes.get(source) ?? hashOfFile(source);
     hashes.set(source, hash);
-    // a file that appears later must be found by the next join
+    // Do not cache a failure: the file may exist by the next join.
     hash.catch(() => hashes.delete(source));
     return hash;
   }
@@ -39,7 +45,10 @@ export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof 
     await work;
   }
 
-  /** Each version would leave its own behind. One that is being uploaded stays readable. */
+  /**
+   * Deletes the archives of other versions, which would otherwise pile up. A running upload can still read its deleted
+   * file.
+   */
   async function forgetOthers(architecture: Architecture, kept: string): Promise<void> {
     const names = (await readdir(dataDir)).filter((name) => name.startsWith(`agent-${architecture}-`));
     for (const path of names.map((name) => join(dataDir, name)))
@@ -56,7 +65,8 @@ export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof 
 
   function release(path: string): void {
     held.delete(path);
-    // the collector sees a small object, not the 60 MB that are mapped behind it, and would let it lie for hours
+    // Force a collection. The garbage collector sees only a small object, not its 60 MB mapping, and would keep it for
+    // hours.
     Bun.gc(true);
   }
 
@@ -81,7 +91,7 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
   const hash = createHash("sha256");
   try {
     await pipeline(gzipParts(source, hash), createWriteStream(part, { mode: 0o600 }));
-    // a power cut must not leave a whole name with half of its content
+    // Sync before the rename, or a power cut could leave a truncated file.
     const file = await open(part, "r+");
     try {
       await file.sync();
@@ -90,7 +100,7 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
     }
     if (hash.digest("hex") === sha256) return await rename(part, path);
   } catch (cause) {
-    // a part of it must not take the room that the database needs
+    // Delete the partial file, because the database needs the disk space.
     await rm(part, { force: true });
     throw new DavitError("storage_failed", `cannot prepare the agent in ${dataDir}: ${reasonOf(cause)}`, {
       wayOut: "make sure that the directory is writable and has 70 MB free, then run the same command again",

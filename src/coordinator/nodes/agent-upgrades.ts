@@ -1,5 +1,5 @@
-// Upgrades an agent to the coordinator's version, or returns it to the previous one, and waits until the node is ready again. A node has one upgrade
-// at a time. The caller chooses the nodes and their order.
+// Upgrades an agent to the coordinator's version, or rolls it back to the previous one, and waits until the node is
+// ready again. Only one upgrade runs per node at a time. The caller chooses the nodes and their order.
 
 import type { JoinProgress, NodeUpgradeRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -34,7 +34,10 @@ export class AgentUpgrades {
     this.#input = input;
   }
 
-  /** Resolves when the node is ready with that version. Does nothing if it has it already. After an error, call it again to continue. */
+  /**
+   * Resolves when the node is ready with the requested version. Does nothing if it already runs that version. After an
+   * error, call it again to continue.
+   */
   async upgrade(
     node: Node,
     request: NodeUpgradeRequest,
@@ -79,13 +82,13 @@ export class AgentUpgrades {
         clusterKey: clusterKey.publicKey,
         nowMs: () => clock.bootMs(),
         report: (progress) => {
-          // only sessions after the restart belong to the new agent
+          // Only sessions opened after the restart belong to the new agent.
           if (progress.step === "start" && progress.state === "started")
             ({ sessions } = coordinator.contactOf(node.id));
           report(progress);
         },
       });
-      // an earlier try may have restarted it a moment ago
+      // An earlier attempt may have just restarted the agent, so wait for it, but accept the current session.
       if (!isRestarted) return await this.#untilReady(node, sessions - 1);
       report({ step: "ready", state: "started", message: "wait until the node is ready again", elapsedMs: 0 });
       await this.#untilReady(node, sessions);
@@ -121,13 +124,15 @@ export class AgentUpgrades {
   }
 }
 
-/** An agent that does not start is replaced by the previous one. */
+/**
+ * Throws unless the new binary is installed. The node falls back to the previous agent if the new one does not start.
+ */
 async function checkVersion(shell: HostCommands, sha256: string): Promise<void> {
   try {
     const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
     if (stdout.startsWith(sha256)) return;
   } catch (error) {
-    // an agent that is too old to answer this is the previous one, which was wanted
+    // An agent that is too old to run commands must be the previous version, as requested.
     if (error instanceof DavitError && error.code === "not_supported") return;
     throw error;
   }

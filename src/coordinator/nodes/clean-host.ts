@@ -1,5 +1,5 @@
-// Removes davit from the host of a node that was unreachable when the node was removed. Connects with the cluster's key, checks that the agent still
-// belongs to that node, and runs the removal script that the join installed. Volumes stay.
+// Uninstalls davit from a host that was unreachable when its node was removed. Connects with the cluster's key, checks
+// that the agent still belongs to that node, and runs the removal script that the join installed. Volumes are kept.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { RemovedNode } from "../../core/model/left-on-hosts.ts";
@@ -11,17 +11,20 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
 import { type Cleaning, RemovedHosts } from "./removed-hosts.ts";
 
-/** Cleans hosts over the coordinator's own SSH connections. */
+/** Creates the cleanup controller, which uses the coordinator's own SSH connections. */
 export function createRemovedHosts(context: ControllerContext, links: NodeLinks): RemovedHosts {
   return new RemovedHosts(context, {
     clean: (removed, mayGoOn) => cleanHost(links, removed, context.clock, mayGoOn),
   });
 }
 
-/** The agent sends the first message. */
+/** How long to wait for the agent's first frame, its challenge. */
 const CHALLENGE_TIMEOUT_MS = 5_000;
 
-/** Rejects if another try can succeed: the host does not answer yet, or the removal script failed. `mayGoOn` is called before anything is changed. */
+/**
+ * Rejects on errors that a retry may fix: the host is still unreachable, or the removal script failed. Calls
+ * `mayProceed` before changing anything.
+ */
 export async function cleanHost(
   links: Pick<NodeLinks, "control" | "shell" | "forget">,
   removed: RemovedNode,

@@ -1,4 +1,4 @@
-// What the coordinator does on nodes to keep a second copy of volumes, through their agents.
+// Runs the commands on nodes that keep a replica of a volume on a second node. The commands run through the agents.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
@@ -20,25 +20,28 @@ import { discardArgv, placeArgv, removeArgv, sendArgv, unpackArgv } from "../../
 import { drain } from "../agent-client/host-stream.ts";
 import type { VolumeHostsInput } from "./volume-hosts.ts";
 
-/** Longer no service stands still for its copy. */
+/** The longest time that a service is paused for a replica sync. */
 const MAX_PAUSE_S = 10;
 
 export type CopyHosts = {
-  /** Copies what has changed since the last time, everything at first. False if nothing had. `isPaused`: nothing changes meanwhile. */
+  /**
+   * Copies the changes since the last sync into the staging volume, or everything the first time. Returns false if
+   * nothing had changed. `isPaused` means that the volume cannot change during the sync.
+   */
   readonly follow: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
-  /** Pauses the containers that use the volumes, for MAX_PAUSE_S at most. */
+  /** Pauses the containers that use the volumes, for at most MAX_PAUSE_S seconds. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Rejects if one of them ran before this call. */
+  /** Resumes the containers. Rejects if one of them was already running again. */
   readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Rejects unless the newer copy is as the volume was when its containers were paused. */
+  /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
-  /** Puts the newer copy in the place of the earlier one, if there is a newer one. */
+  /** Replaces the replica with the staging volume, if one exists. */
   readonly place: (
     to: Node,
     volume: Volume,
     how: { readonly transferId: string; readonly replaces: boolean },
   ) => Promise<void>;
-  /** Deletes a copy that is not complete. Never rejects. */
+  /** Deletes an incomplete staging volume. Never rejects. */
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
 };
 
@@ -74,12 +77,12 @@ function placesOf({ id, name }: Volume): CopyPlaces {
   return { growing: growingName(id), volume: name };
 }
 
-/** Where a node keeps lists of a volume that is copied. */
+/** Returns the directory in which a node keeps the file lists of a replicated volume. */
 function workOf(id: VolumeId): string {
   return `${STATE_DIR}/copies/${id}`;
 }
 
-/** Where a node keeps which containers are paused for volumes that are copied together. */
+/** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
 function pausedOf([first]: readonly Volume[]): string {
   return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
 }

@@ -1,5 +1,5 @@
-// What the coordinator does on hosts, over SSH and through their agents: joins, upgrades, removals, deletion of volumes' data, and calls such
-// as logs and exec.
+// Sets up the coordinator's operations on hosts, over SSH and through agents: joins, upgrades, removals, volume and
+// image handling, and calls such as logs and exec.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { invariant } from "../../core/model/invariant.ts";
@@ -38,7 +38,7 @@ import { VolumeDeletions } from "./volume-deletions.ts";
 import { createVolumeHosts, type VolumeHostsInput } from "./volume-hosts.ts";
 import { VolumeTransfers } from "./volume-transfers.ts";
 
-/** The connections to the nodes, which the cluster's own key opens. */
+/** The SSH connections to the nodes, and the cluster's key that authenticates them. */
 export type Links = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly handshakeLimits: HandshakeLimits;
@@ -69,7 +69,7 @@ type HostWork = Pick<
   BackendInput,
   "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleaningMessageOf" | "shell"
 > & {
-  /** Commands as root, through the node's agent. */
+  /** Runs commands as root through the node's agent. */
   readonly commands: (node: Node) => HostCommands;
   readonly controllers: readonly Controller[];
 };
@@ -118,7 +118,7 @@ function waysToVolumes({ queue, clock, log }: HostWorkInput, agents: AgentClient
   return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(agents, node), stream, pipe };
 }
 
-/** Deletes the data of removed volumes with the nodes' own engines. */
+/** Creates the controller that deletes the data of removed volumes through the nodes' container engines. */
 function createVolumeDeletions(
   { queue, coordinator }: HostWorkInput,
   agentShell: (node: Node) => HostCommands,
@@ -140,7 +140,7 @@ function createVolumeBackups(input: HostWorkInput, hosts: ResticHosts): VolumeBa
     commandContext: commandContexts(input),
     hosts,
     unseal,
-    // as a text, so that a person can type it
+    // Hex-encoded, so that a person can type it.
     newPassword: (name) => sealSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
   });
 }

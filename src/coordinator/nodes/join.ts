@@ -1,5 +1,6 @@
-// The join of a host and its end, around what ssh/bootstrap does on the host itself: a name, a subnet, the record, and the wait until the
-// session stands. Several run at once; what one has reserved no other takes.
+// Joins a host to the cluster. ssh/bootstrap sets up the host itself, while this file reserves a name and a subnet,
+// commits the node record and waits for the first session. Several joins can run at once, and their reservations never
+// overlap.
 
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
@@ -20,7 +21,10 @@ import type { AgentBinaries } from "./agent-binary.ts";
 import { JoinsUnderWay } from "./joins-under-way.ts";
 import { nodeEvent } from "./observations.ts";
 
-/** From the commit of the record to the first heartbeat: the agent answered already, so only a session is missing. */
+/**
+ * Time from committing the node record to the first heartbeat. The agent has already responded, so only the session is
+ * missing.
+ */
 const READY_TIMEOUT_MS = 20_000;
 const LOOK_EVERY_MS = 50;
 const NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
@@ -34,7 +38,10 @@ export type JoinsInput = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
   readonly contact: { isReady(id: NodeId): boolean; messageOf(id: NodeId): string };
-  /** Keeps removed hosts from being cleaned until the result is called: this one may be among them. */
+  /**
+   * Pauses the cleanup of removed hosts, because the joining host may be one of them. Returns a function that resumes
+   * it.
+   */
   readonly pauseCleaning: () => Promise<() => void>;
 };
 
@@ -49,8 +56,8 @@ export class Joins {
   }
 
   /**
-   * Resolves with the node's id once it is ready. Rejects with DavitError in words; run it again to go on where it stopped. `actor`: who asked, for
-   * the audit trail.
+   * Resolves with the node's ID once it is ready. Rejects with a DavitError, and calling it again continues where it
+   * stopped. `actor` is the caller's name for the audit log.
    */
   async join(
     request: JoinRequest,
@@ -85,7 +92,7 @@ export class Joins {
     }
   }
 
-  /** The hosts that join now. */
+  /** Lists the hosts that are currently joining. */
   underWay(): readonly JoiningHost[] {
     return this.#underWay.list();
   }
@@ -226,7 +233,7 @@ export class Joins {
     return this.#names.has(name) || [...this.#input.queue.state.node.values()].some((node) => node.name === name);
   }
 
-  /** The wanted name, or the first of name-2, name-3, … that is free. */
+  /** Reserves the requested name, or the first free one of name-2, name-3, and so on. */
   #takeName(wanted: string): string {
     const base =
       wanted
@@ -259,13 +266,13 @@ export class Joins {
 
 const NOTHING: Returned = { changes: [], found: [], missing: [] };
 
-/** What a host brings back that was a node before; empty if nothing waited for it. */
+/** Describes the volume data that a rejoining host still has or has lost. Empty if no volume was waiting for it. */
 function describeReturned({ found, missing }: Returned): string {
   const lost = missing.map((name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`);
   return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...lost].join("; ");
 }
 
-/** Names of the services by the ports that every node answers on for them: "tcp/8100". */
+/** Maps each published port, such as "tcp/8100", to the name of its service. */
 function publishedBy({ service: services }: State): ReadonlyMap<string, string> {
   return new Map(
     [...services.values()].flatMap(({ name, ports = [] }) =>

@@ -1,4 +1,5 @@
-// The hosts that join now, with what is done on them: for whoever looks while the command that joins them runs elsewhere.
+// Tracks the hosts that are currently joining and their running steps, so that other clients can watch a join's
+// progress.
 
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress } from "../../contract/nodes.ts";
@@ -10,7 +11,7 @@ export class JoinsUnderWay {
     return this.#hosts.has(key);
   }
 
-  /** What this gives is to be told each progress. */
+  /** Registers a join. Returns a callback that must receive each progress report. */
   begin(key: string, host: Omit<JoiningHost, "steps">): (progress: JoinProgress) => void {
     const steps = new Map<string, string>();
     this.#hosts.set(key, { ...host, steps });
@@ -24,7 +25,7 @@ export class JoinsUnderWay {
     this.#hosts.delete(key);
   }
 
-  /** In the order in which they began. */
+  /** Lists the joins in start order. */
   list(): readonly JoiningHost[] {
     return [...this.#hosts.values()];
   }

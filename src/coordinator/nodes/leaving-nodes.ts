@@ -1,4 +1,5 @@
-// Nodes whose hosts are shutting down. Each is told how many of its tasks are still moving, so that it can shut down when none is left.
+// Tracks nodes whose hosts are shutting down. Sends each one the number of its tasks that are still moving to other
+// nodes, so that it can finish the shutdown when none is left.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import { type Leaving, leavingTasks } from "../../core/plan/moves.ts";
@@ -9,28 +10,28 @@ import { nodeEvent } from "./observations.ts";
 export type LeavingNodesInput = {
   readonly queue: Pick<CommitQueue, "state" | "commit">;
   readonly log: Log;
-  /** Tells a node how many of its tasks are still moving. */
+  /** Sends a node the number of its tasks that are still moving. */
   readonly tell: (id: NodeId, tasks: number) => void;
 };
 
 export class LeavingNodes {
   readonly #input: LeavingNodesInput;
   #ids: ReadonlySet<NodeId> = new Set();
-  /** Nodes that wait for an answer, with the last answer that they got. */
+  /** The nodes that are waiting for their tasks to move, with the last count sent to each. */
   readonly #waiting = new Map<NodeId, number | undefined>();
-  /** Nodes whose shutdown has no event yet. */
+  /** Nodes whose shutdown event has not been emitted yet. */
   readonly #news = new Set<NodeId>();
 
   constructor(input: LeavingNodesInput) {
     this.#input = input;
   }
 
-  /** A new object whenever a node starts or stops leaving. */
+  /** The IDs of the nodes that are shutting down. The set is replaced on each change, never mutated. */
   get ids(): ReadonlySet<NodeId> {
     return this.#ids;
   }
 
-  /** Records whether a node's host is shutting down. Run the planner after it. */
+  /** Records whether a node's host is shutting down. Run the planner afterwards. */
   note(id: NodeId, isLeaving: boolean): void {
     const others = [...this.#ids].filter((other) => other !== id);
     if (isLeaving) {
@@ -44,12 +45,15 @@ export class LeavingNodes {
     }
   }
 
-  /** The node's session ended: it is off, or continues without an answer. It counts as leaving until it connects again. */
+  /**
+   * Called when the node's session closes, because the host is off or stopped waiting. The node counts as shutting down
+   * until it reconnects.
+   */
   ended(id: NodeId): void {
     this.#waiting.delete(id);
   }
 
-  /** Call it whenever the planner has nothing left to do. */
+  /** Sends changed task counts to the waiting nodes. Call it whenever the planner is idle. */
   answer(): void {
     const { queue, tell } = this.#input;
     for (const [id, before] of this.#waiting) {

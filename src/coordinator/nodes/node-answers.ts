@@ -1,5 +1,6 @@
-// Records which nodes accept or refuse this coordinator, and acts on the verdict of core/lease/acceptance.ts. A refused coordinator ends. An undecided
-// one keeps no session: no node is ready then, so nothing is sent, replaced or deleted on the basis of data that may be old.
+// Records which nodes accept or refuse this coordinator, and acts on the majority decision (see
+// core/lease/acceptance.ts). A refused coordinator exits. While the result is undecided, it keeps no session open. No
+// node is then ready, so nothing is sent, replaced or deleted based on possibly stale data.
 
 import { type Acceptance, type Answer, judgeAcceptance } from "../../core/lease/acceptance.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -11,8 +12,9 @@ import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./observations.ts";
 
 /**
- * What an agent keeps of the other coordinator. The epoch is not enough: its assignments, routes and copies of the state may have higher numbers
- * than this coordinator's, which would then be discarded as old.
+ * The files that an agent must delete to switch to another coordinator. The epoch alone is not enough: stored
+ * assignments, routes and state backups may have higher revisions than this coordinator's, which would then be
+ * discarded as outdated.
  */
 export const FILES_OF_COORDINATOR = ["epoch.json", "work.json", "routes.json", STATE_COPIES] as const;
 
@@ -22,7 +24,7 @@ export type NodeAnswersInput = {
   readonly fatal: (error: DavitError) => void;
   /** Closes all sessions. */
   readonly pause: (reason: string) => void;
-  /** Connects to all nodes now. */
+  /** Reconnects to all nodes immediately. */
   readonly resume: () => void;
 };
 
@@ -35,14 +37,14 @@ export class NodeAnswers {
     this.#input = input;
   }
 
-  /** Why the coordinator keeps no session now; undefined if it may. */
+  /** The reason why no session may stay open now, or undefined if sessions are allowed. */
   get pauseReason(): string | undefined {
     const { verdict, accepting, refusing, counted } = this.#acceptance;
     if (verdict === "accepted") return undefined;
     return `the coordinator changes nothing until most nodes accept it (${accepting} of ${counted} do; refused by ${refusing.join(", ")}). Containers keep running`;
   }
 
-  /** The message for a node that refuses this coordinator, with the command that repairs it. */
+  /** If the node refuses this coordinator, returns a message with the command that fixes it. */
   refusalOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
     return node !== undefined && this.#answers.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
@@ -53,7 +55,7 @@ export class NodeAnswers {
     this.recount();
   }
 
-  /** `message`: the agent's reason. */
+  /** Records a node's refusal. `message` is the agent's reason. */
   refused(id: NodeId, message: string): void {
     if (this.#answers.get(id) === "refuses") return;
     this.#answers.set(id, "refuses");
@@ -68,7 +70,10 @@ export class NodeAnswers {
       .catch((error: unknown) => log.error("cannot save the event of a refusal", { node, reason: reasonOf(error) }));
   }
 
-  /** Call it when nodes have changed. Only a new refusal questions an accepted coordinator: the removal of a node says nothing about its data. */
+  /**
+   * Recounts an undecided vote. Call it when nodes have changed. Only a new refusal can overturn an acceptance, because
+   * removing a node says nothing about the coordinator's data.
+   */
   recount(): void {
     if (this.#acceptance.verdict === "undecided") this.#judge();
   }

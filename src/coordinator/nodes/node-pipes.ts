@@ -1,5 +1,6 @@
-// Connects a program on one node with a program on another: each reads what the other writes. The data goes straight from node to node over SSH.
-// Where that fails it passes through the coordinator, which reaches every node, but costs about three times the processor time.
+// Pipes two programs on different nodes together, so that each reads the other's output. Data flows directly between
+// the nodes over SSH. If that fails, it is relayed through the coordinator, which can reach every node but needs about
+// three times the CPU time.
 
 import { PassThrough } from "node:stream";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -10,14 +11,17 @@ import { acceptArgv, connectArgv } from "../../ssh/direct-scripts.ts";
 import type { SshKeyPair } from "../../ssh/key-pair.ts";
 import { drain, drained, type HostStream } from "../agent-client/host-stream.ts";
 
-/** After any failure two nodes use the coordinator for so long. So the next try works, also on a way that loses only large packets. */
+/**
+ * After any failure, a pair of nodes relays through the coordinator for this long. The retry then works even on a route
+ * that drops only large packets.
+ */
 export const AVOID_DIRECT_MS = 15 * 60_000;
 
 type Program = { readonly node: Node; readonly argv: readonly string[] };
-/** `head`: what it reads before the other one's output. */
+/** `head` is input that the program reads before the other program's output. */
 type Caller = Program & { readonly head?: Uint8Array };
 
-/** Resolves when both programs have ended with 0. The first failure ends the other program, too. */
+/** Resolves when both programs have exited with 0. The first failure also kills the other program. */
 export type NodePipe = (from: Caller, to: Program) => Promise<void>;
 
 export type NodePipeInput = {
@@ -72,7 +76,7 @@ async function throughCoordinator(stream: HostStream, from: Caller, to: Program)
   const run = async ({ node, argv }: Program, input: PassThrough, output: PassThrough): Promise<void> => {
     try {
       for await (const bytes of stream(node, argv, input, over.signal))
-        // a program that has ended takes no more: why it ended is what its own stream throws
+        // Drop output for a program that has exited. Its own stream throws the reason for the exit.
         if (!output.destroyed && !output.write(bytes)) await drained(output);
       output.end();
     } finally {

@@ -1,5 +1,5 @@
-// One session with one agent: the opening (challenge, open, welcome), heartbeats and leases, changed work, and reports. Reports go to `events`. After
-// a change, `sections` gives what to send.
+// Runs one session with one agent: the handshake (challenge, open, welcome), heartbeats and lease renewals, and the
+// sending of assignments and routes. The agent's reports are passed to `events`.
 
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
@@ -25,33 +25,39 @@ import type { ControlStream } from "../../ports/node-session.ts";
 import { type RoutesChanges, type RoutesNow, RoutesSender } from "../documents/routes-sender.ts";
 import { WorkSender } from "../documents/work-sender.ts";
 
-/** Time limit for opening a session. If it takes longer, the agent hangs, and another try costs little. */
+/** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
 export const OPENING_TIMEOUT_MS = 5_000;
 
-/** Events of a session, for its owner. */
+/** The callbacks through which a session reports to its owner. */
 export interface SessionEvents {
   heartbeat(id: NodeId): void;
-  /** The node has connected. No other event of it follows until this resolves. If it rejects, the opening fails. */
+  /**
+   * Called when the node has connected. No further event for this node follows until the promise resolves. If it
+   * rejects, the handshake fails.
+   */
   welcomed(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
   observed(id: NodeId, frame: Observe): void;
   facts(id: NodeId, facts: Welcome["node"]): void;
   measured(id: NodeId, frame: MeasuredFrame): void;
   called(id: NodeId, frame: Called): void;
   progress(id: NodeId, progress: Partial<NodeProgress>): void;
-  /** The node's host is shutting down, or no longer. */
+  /** Called when the node's host starts or stops shutting down. */
   leaving(id: NodeId, isLeaving: boolean): void;
   closed(session: NodeSession, reason: string): void;
-  /** The agent follows another chain of epochs, and refuses this coordinator. */
+  /** Called when the agent refuses this coordinator because it follows a different epoch chain. */
   forked(id: NodeId, message: string): void;
 }
 
-/** Creates and checks the two tokens of an opening. */
+/** Creates and checks the two tokens of a handshake. */
 export interface SessionTrust {
-  /** The coordinator's token for one node. It contains the agent's challenge and is signed with the newest key that the agent knows. */
+  /**
+   * Creates the coordinator's token for one node. It contains the agent's challenge and is signed with the newest key
+   * that the agent trusts.
+   */
   openToken(node: Node, challenge: string, knownKeys: readonly string[] | undefined): Promise<string>;
   /** Rejects with `unauthenticated` unless the node's key signed this challenge. */
   checkWelcome(node: Node, token: string, challenge: string): Promise<void>;
-  /** Public keys (JWK texts) that agents must accept from now on. */
+  /** Returns the public keys (JWK texts) that agents must trust from now on. */
   issuerKeys(): readonly string[];
 }
 
@@ -61,18 +67,18 @@ export type SessionContext = {
   readonly trust: SessionTrust;
   readonly chain: EpochChain;
   readonly events: SessionEvents;
-  /** Fresh random text for the agent to sign. */
+  /** Returns a new random nonce for the agent to sign. */
   readonly newNonce: () => string;
-  /** The content of a config as Base64, if the node's work needs it. */
+  /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
-  /** The node's current work, and its revision. */
+  /** Returns the node's current assignments and their revision. */
   readonly sections: (id: NodeId) => { readonly revision: number; readonly sections: Work["sections"] };
-  /** The last reported status of a task of the node. */
+  /** Returns the last reported status of a task. */
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
-  /** The current routes, the same for every node. */
+  /** Returns the current routes, which are the same for every node. */
   readonly routes: () => RoutesNow;
   readonly routesChanges: RoutesChanges;
-  /** The agent has received the routes that were sent to it. Call `sendRoutes` soon. */
+  /** Called when the agent has received the last routes update. The owner should then call `sendRoutes` soon. */
   readonly isFreeForRoutes: (session: NodeSession) => void;
 };
 
@@ -90,7 +96,7 @@ export class NodeSession {
     this.#context = context;
   }
 
-  /** Opens a session on a new stream. If it fails, the stream is closed. */
+  /** Opens a session on a new stream. Closes the stream if the handshake fails. */
   static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
     const inbox = new Inbox(stream, context.clock);
@@ -218,7 +224,7 @@ export class NodeSession {
     const { clock, chain, events } = this.#context;
     const newest = chain.at(-1);
     if (newest === undefined) return;
-    // the lease starts now, before the answer is sent
+    // The lease starts now, before the renewal is sent.
     events.heartbeat(this.node.id);
     const work = this.#work?.target;
     this.#stream.send({
@@ -232,27 +238,27 @@ export class NodeSession {
     });
   }
 
-  /** Tells a node whose host is shutting down how many tasks are still moving. */
+  /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
   sendMoving(tasks: number): void {
     if (this.#closed === undefined) this.#stream.send({ type: "moving", tasks });
   }
 
-  /** Sends the parts of its work that the agent does not have yet. */
+  /** Sends the assignments that the agent does not have yet. */
   sendWork(): void {
     if (this.#closed === undefined) this.#work?.sendChanges();
   }
 
-  /** Why assignments of this node are not sent. */
+  /** Error messages about assignments that cannot be sent to this node. */
   get workProblems(): readonly string[] {
     return this.#work?.problems ?? [];
   }
 
-  /** Sends the routes that the agent does not have yet, when it has received those being sent. */
+  /** Sends the routes that the agent does not have yet, unless an update is still in flight. */
   sendRoutes(): void {
     if (this.#closed === undefined) this.#routes?.look();
   }
 
-  /** For how many milliseconds the node has had routes that it has not applied. */
+  /** How long the node has had unapplied routes. */
   get routesBehindMs(): number {
     return this.#routes?.behindMs ?? 0;
   }
@@ -264,7 +270,7 @@ export class NodeSession {
     this.#stream.send({ type: "config", config, offset, length: text.length, data });
   }
 
-  /** Closes the session. With `farewell`, tells the agent why first. */
+  /** Closes the session. With `sendBye`, first sends the reason to the agent. */
   close(reason: string, farewell = false): void {
     if (this.#closed !== undefined) return;
     if (farewell) this.#stream.send({ type: "bye", message: reason });
@@ -279,7 +285,7 @@ export class NodeSession {
   }
 }
 
-/** This text is shown as the node's message, which has no separate hint. */
+/** The advice is part of the message, because a node's status has no separate hint. */
 function otherOpening({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
   const advice =
     protocol < OPENING_VERSION
@@ -295,7 +301,7 @@ const REFUSALS = {
   superseded: "unauthenticated",
 } as const satisfies Readonly<Record<Refuse["code"], ErrorCode>>;
 
-/** Gives frames one by one during the opening, and passes all later ones to the session. */
+/** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
 class Inbox {
   readonly #frames: AgentFrame[] = [];
   #ended: string | undefined;

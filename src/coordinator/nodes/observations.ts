@@ -1,6 +1,6 @@
-// Collects reports of agents and commits them in batches. What the planner waits for, such as a task that is healthy or has ended, is committed almost
-// at once. All else waits for up to BATCH_MS, so that thirty containers that start together cause a few commits, not a hundred. Reports about tasks of
-// another node are ignored.
+// Collects the status reports of agents and commits them in batches. Reports that the planner is waiting for, such as a
+// task becoming healthy or exiting, are committed almost immediately. Others wait up to BATCH_MS, so that thirty
+// containers that start together cause a few commits, not a hundred. Reports about another node's tasks are ignored.
 
 import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
@@ -17,11 +17,11 @@ import type { Log } from "../../ports/log.ts";
 import type { CommitQueue, Draft } from "../commit-queue.ts";
 
 export const BATCH_MS = 100;
-/** A report that something waits for is committed after this time, with what else comes meanwhile. */
+/** An urgent report is committed after this delay, together with any others that arrive meanwhile. */
 export const FIRST_BATCH_MS = 10;
-/** Time between tries while the disk is full. */
+/** Delay between retries while the disk is full. */
 const DISK_FULL_MS = 1_000;
-/** Maximum length of a text in a report. Longer ones come from a faulty agent. */
+/** Maximum length of a text in a report. A longer text indicates a faulty agent. */
 const MAX_TEXT_BYTES = 4_096;
 
 type Facts = Welcome["node"];
@@ -34,9 +34,9 @@ export class Observations {
   readonly #gone = new Map<TaskId, NodeId>();
   readonly #facts = new Map<NodeId, Facts>();
   #timer: Timer | undefined;
-  /** Boot time at which the timer ends. */
+  /** The boot time at which the timer fires. */
   #dueMs = 0;
-  /** True if the disk was full at the last try. */
+  /** True if the last commit failed because the disk was full. */
   #isDiskFull = false;
 
   constructor(queue: CommitQueue, clock: Clock, log: Log) {
@@ -63,7 +63,8 @@ export class Observations {
   }
 
   /**
-   * Takes the first report of a node that connects. Resolves when it is committed or refused. Until then, the state of its tasks may be out of date.
+   * Commits the first report of a connecting node immediately. Resolves when the commit has succeeded or failed. Until
+   * then, the stored status of its tasks may be stale.
    */
   greeting(nodeId: NodeId, facts: Facts, statuses: readonly TaskStatus[]): Promise<void> {
     this.facts(nodeId, facts);
@@ -97,12 +98,13 @@ export class Observations {
         const wasFull = this.#isDiskFull;
         this.#isDiskFull = error instanceof DiskFullError;
         if (!wasFull || !this.#isDiskFull) this.#log.error("observations not committed", { reason: reasonOf(error) });
-        // agents report each change once, so keep a report that failed because of the disk or of another change in its group
+        // Agents report each change only once, so requeue reports that failed because of a full disk or another change
+        // in the same batch.
         if (this.#isDiskFull || (error instanceof DavitError && error.code === "out_of_sequence")) again();
       });
   }
 
-  /** Newer reports replace these. */
+  /** Requeues reports after a failed commit, unless newer ones have arrived. */
   #queueAgain(
     tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
     gone: readonly (readonly [TaskId, NodeId])[],
@@ -115,13 +117,15 @@ export class Observations {
   }
 }
 
-/** The planner can go on after it: the task is prepared for its start, has a verdict on its health, or has ended. */
+/**
+ * True if the report unblocks the planner: the task is prepared for its start, has a health result, or has terminated.
+ */
 function isAwaitedReport({ state, healthy }: TaskStatus, task: Task | undefined): boolean {
   if (state === "ready") return task?.onlyPrepare === true;
   return state === "running" ? healthy !== undefined : stateRank(state) > stateRank("running");
 }
 
-/** Turns reports into changes of the state. Pure, as the queue requires. */
+/** Converts reports into state changes and events. Pure, as the commit queue requires. */
 function observe(
   state: State,
   tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
@@ -164,7 +168,9 @@ function observe(
   return { changes, events };
 }
 
-/** "node.engine_failed" when a condition starts, "node.engine_recovered" when it ends. */
+/**
+ * Returns an event such as "node.engine_failed" when a condition appears, and "node.engine_recovered" when it clears.
+ */
 function conditionEvents(state: State, known: NodeStatus | undefined, { id, conditions }: NodeStatus): EventDraft[] {
   return CONDITION_NAMES.flatMap((name) => {
     const [before, now] = [known?.conditions?.[name], conditions?.[name]];
@@ -189,7 +195,7 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   };
 }
 
-/** An event about a node. */
+/** Creates an event whose message is the node's name followed by `text`. */
 export function nodeEvent(state: State, id: NodeId, type: string, what: string): EventDraft {
   const name = state.node.get(id)?.name ?? id;
   return { type, subject: { kind: "node", id, name }, message: `${name} ${what}` };

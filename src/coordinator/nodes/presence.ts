@@ -1,5 +1,5 @@
-// Watches the nodes' leases. It starts indirect probes of silent nodes, and saves which nodes are lost, since when, and which have returned.
-// core/lease decides the state of each node.
+// Monitors the nodes' leases. Starts indirect probes of silent nodes, and saves when a node is lost or returns.
+// core/lease decides each node's presence (such as ready or lost).
 
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -18,19 +18,19 @@ import type { Timer } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { nodeEvent } from "./observations.ts";
 
-/** A lost node is noticed at most this late. With ten nodes, a check takes microseconds. */
+/** The maximum delay before a lost node is noticed. With ten nodes, a check takes microseconds. */
 const TICK_MS = 250;
 const KEPT_LOSSES = 5;
 const RECORD_AGAIN_MS = 1_000;
 
 export type PresenceInput = {
-  /** Tries to reach a silent node through another one. True if it is connected afterwards. */
+  /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
   readonly probeThrough: (id: NodeId) => Promise<boolean>;
-  /** True if the node's host was shut down normally. */
+  /** True if the node's host announced a normal shutdown. */
   readonly isLeaving: (id: NodeId) => boolean;
-  /** True if the node answers, but refuses this coordinator. */
+  /** True if the node responds but refuses this coordinator. */
   readonly isRefusing?: (id: NodeId) => boolean;
-  /** Called when the state of a node changed, or failover was suspended or resumed. Run the planner then. */
+  /** Called when a node's presence changes, or when failover is suspended or resumed. The planner should then run. */
   readonly onChange: () => void;
 };
 
@@ -41,7 +41,7 @@ export class PresenceLoop extends Controller {
   #connecting: ReadonlySet<NodeId> = new Set();
   #soon: Timer | undefined;
   #isRecording = false;
-  /** Why the last commit failed. A lasting error is logged once. */
+  /** The reason why the last commit failed. A repeating error is logged only once. */
   #failure: string | undefined;
 
   constructor(context: ControllerContext, input: PresenceInput) {
@@ -51,7 +51,7 @@ export class PresenceLoop extends Controller {
     this.#table = startLeases(ids, context.clock.bootMs());
   }
 
-  /** The other controllers need the presence of nodes in their first run. */
+  /** Evaluates presence immediately, because the other controllers need it in their first run. */
   override start(): void {
     super.start();
     this.#judge();
@@ -76,7 +76,9 @@ export class PresenceLoop extends Controller {
     return this.#connecting;
   }
 
-  /** For how long each node has been silent, exactly as of now, because timers are set by it. */
+  /**
+   * Returns how long a node has been silent. It is measured now, not at the last tick, because timers are based on it.
+   */
   get silentMs(): (id: NodeId) => number {
     const table = this.#table;
     const nowMs = this.context.clock.bootMs();
@@ -88,14 +90,14 @@ export class PresenceLoop extends Controller {
   }
 
   /**
-   * Call it before planning. After a pause of this process, other work may run before the next tick and would use outdated data: silence that only
-   * comes from the pause, or nodes that seem connected but are not.
+   * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, other work may run
+   * before the next tick and would see stale data: silence caused only by the pause, or nodes that seem connected but
+   * are not.
    */
   catchUp(): void {
     if (this.context.clock.bootMs() - this.#table.tickedMs > TICK_MS) this.#judge();
   }
 
-  /** Records a heartbeat of a node. */
   heartbeat(id: NodeId): void {
     this.#table = heartbeatReceived(this.#table, id, this.context.clock.bootMs());
     if (this.#presence.get(id) !== "ready") this.#judgeSoon();
@@ -106,7 +108,7 @@ export class PresenceLoop extends Controller {
     this.#judgeSoon();
   }
 
-  /** Runs once per turn of the event loop, because all connections may break at the same time. */
+  /** Evaluates at most once per event loop turn, because all connections may break at the same time. */
   #judgeSoon(): void {
     this.#soon ??= this.context.clock.after(0, () => {
       this.#soon = undefined;
@@ -128,7 +130,7 @@ export class PresenceLoop extends Controller {
     this.#table = tick.table;
     for (const id of tick.toProbe) void this.#look(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
-    // the map stays the same object while nothing changes, so the planner can tell by it
+    // Keep the same map while nothing changes, because the planner compares it by identity.
     if (changed.length > 0 || tick.presence.size !== this.#presence.size) this.#presence = tick.presence;
     if (wasSuspended !== tick.table.failoverSuspended) this.#announceFailover(tick.table.failoverSuspended);
     const hadConnecting = this.#connecting.size;
@@ -164,16 +166,17 @@ export class PresenceLoop extends Controller {
       .catch(() => log.error("event not saved: failover suspended or resumed"));
   }
 
-  /** Saves which nodes are lost or have returned, so that users and the planner know since when. */
+  /** Saves which nodes are lost or have returned, so that users and the planner can see since when. */
   #record(): void {
-    // a waiting commit saves the state at the time when it runs
+    // A pending commit reads the latest presence when it runs.
     if (this.#isRecording) return;
     this.#isRecording = true;
     const { queue, clock } = this.context;
     queue
       .commit((state) => {
         this.#isRecording = false;
-        // the time of the judgement, which is earlier if the disk is slow; boot time has fractions
+        // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
+        // fractional.
         const judgedMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#table.tickedMs));
         const { isLeaving, isRefusing } = this.#input;
         return { ...lossesAndReturns(state, this.#presence, judgedMs, isLeaving, isRefusing), result: undefined };
@@ -187,7 +190,7 @@ export class PresenceLoop extends Controller {
       });
   }
 
-  /** Tries again after a failure such as a full disk. Otherwise the next try would wait for the next change. */
+  /** Retries after a failure such as a full disk. Otherwise nothing would be saved until the next change. */
   #recordAgain(): void {
     this.#isRecording = true;
     this.context.clock.after(RECORD_AGAIN_MS, () => {
@@ -197,7 +200,7 @@ export class PresenceLoop extends Controller {
   }
 }
 
-/** NodeStatus changes for nodes that were lost or have returned. Pure. */
+/** Returns the NodeStatus changes and events for nodes that were lost or have returned. Pure. */
 export function lossesAndReturns(
   state: State,
   presence: ReadonlyMap<NodeId, Presence>,

@@ -1,5 +1,6 @@
-// Cleans hosts that could not be reached when their node was removed. Otherwise old containers would run there after the next start. Tries again with
-// growing waits for CLEANUP_MS, then gives up with an event. Deletes records of removed nodes that nothing refers to any more.
+// Uninstalls davit from hosts that were unreachable when their node was removed. Otherwise their old containers would
+// run again after the next boot. Retries with backoff for CLEANUP_MS, then gives up with an event. Also deletes the
+// records of removed nodes once nothing refers to them.
 
 import { isNeeded } from "../../core/commands/node-data.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -10,33 +11,36 @@ import type { FinalRefusal } from "../../ssh/refusals.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**
- * `cleaned`: nothing of the node is left there. Refusals are final only if they last, because a host that is starting may refuse everybody for a
- * while.
+ * The result of a cleanup attempt. `cleaned` means that nothing of the node is left on the host. A refusal is final
+ * only if it persists, because a booting host may refuse all logins for a while.
  */
 export type Cleaning = { readonly kind: "cleaned" | FinalRefusal; readonly message: string };
 
-/** A host that was just removed may start at any moment. One that has been off for hours is tried less often. */
+/** A host that was just removed may boot at any moment. One that has been off for hours is retried less often. */
 const FIRST_WAIT_MS = 5_000;
 const LONGEST_WAIT_MS = 300_000;
-/** The wait as a fraction of the time since the removal. */
+/** The retry delay as a fraction of the time since the removal. */
 const SHARE_OF_AGE = 0.1;
-/** A refusal must last this long to be final. A host that is starting lets nobody in at first, and a rescue system has another host key. */
+/**
+ * A refusal must persist this long to be final. A booting host refuses all logins at first, and a rescue system has a
+ * different host key.
+ */
 const REFUSED_FOR_MS = 600_000;
 
 export type RemovedHostsInput = {
-  /** Resolves with undefined if `mayGoOn` returned false. Rejects if another try can succeed. */
+  /** Resolves with undefined if `mayProceed` returned false. Rejects on errors that a retry may fix. */
   readonly clean: (removed: RemovedNode, mayGoOn: () => boolean) => Promise<Cleaning | undefined>;
 };
 
 export class RemovedHosts extends Controller {
   readonly #input: RemovedHostsInput;
-  /** Why the last try failed, by node. */
+  /** The reason why the last attempt failed, keyed by node ID. */
   readonly #messages = new Map<NodeId, string>();
   readonly #refusedSinceMs = new Map<NodeId, number>();
-  /** Boot time of the next try, by node. */
+  /** The boot time of the next attempt, keyed by node ID. */
   readonly #dueAtMs = new Map<NodeId, number>();
   readonly #trying = new Map<NodeId, Promise<unknown>>();
-  /** Nodes whose host is being cleaned right now. This must not be interrupted. */
+  /** Nodes whose host is being uninstalled right now. This must not be interrupted. */
   readonly #removing = new Set<NodeId>();
   #joins = 0;
 
@@ -69,12 +73,15 @@ export class RemovedHosts extends Controller {
     return dueTimesMs.length === 0 ? undefined : Math.min(...dueTimesMs) - clock.bootMs();
   }
 
-  /** Why a host is not clean yet; empty before the first try. */
+  /** Returns the reason why a host is not cleaned yet. Empty before the first attempt. */
   messageOf(id: NodeId): string {
     return this.#messages.get(id) ?? "";
   }
 
-  /** Stops cleaning during a join. Resolves when no host is being cleaned. Call the result at the end of the join. */
+  /**
+   * Pauses the cleanup during a join. Resolves once no uninstall is running, with a function to call when the join has
+   * finished.
+   */
   async pause(): Promise<() => void> {
     this.#joins += 1;
     await Promise.all([...this.#removing].flatMap((id) => this.#trying.get(id) ?? []));
@@ -87,7 +94,7 @@ export class RemovedHosts extends Controller {
       this.#trying.delete(id);
       this.#removing.delete(id);
     });
-    // `pause` waits for the end of the try, whatever its result is
+    // `pause` waits for the attempt to settle, whether it succeeds or fails.
     this.#trying.set(id, Promise.allSettled([trying]));
     await trying;
   }
@@ -112,7 +119,8 @@ export class RemovedHosts extends Controller {
     this.#refusedSinceMs.set(id, sinceMs);
     this.#messages.set(id, cleaning.message);
     if (clock.bootMs() - sinceMs < REFUSED_FOR_MS) return;
-    // an earlier cleaning succeeded without an answer, or the owner cleaned the host
+    // The cluster's key no longer works: either an earlier cleanup succeeded but its response was lost, or the owner
+    // cleaned the host.
     if (cleaning.kind === "no-access") await this.#note(id, true, "the host no longer belongs to this cluster");
     else await this.#note(id, false, cleaning.message);
   }

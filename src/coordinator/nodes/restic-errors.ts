@@ -1,5 +1,6 @@
-// Decides which files a backup lacks. restic ends with 3 both for files that it could not read and for files that vanished, which is normal
-// while programs run. Before 0.17.1 it gives no reason for some errors, so the file itself must be looked at. Pure.
+// Classifies restic's file errors to find the files that a backup lacks. restic exits with code 3 both for unreadable
+// files and for files that vanished, which is normal while programs run. Before 0.17.1 it gives no reason for some
+// errors, so the file's timestamps must decide. Pure.
 
 export type FileError = {
   /** Absolute, or relative to the parent of the volume's folder. */
@@ -17,7 +18,7 @@ type ErrorLine = {
   readonly error?: { readonly Err?: unknown; readonly message?: string } | null;
 };
 
-/** Older versions give Linux's error number, newer ones these words. */
+/** Older restic versions report the Linux error number, newer ones these messages. */
 const REASONS: Readonly<Record<number, string>> = {
   1: "operation not permitted",
   2: "no such file or directory",
@@ -26,10 +27,10 @@ const REASONS: Readonly<Record<number, string>> = {
   20: "not a directory",
   40: "too many levels of symbolic links",
 };
-/** The last one means that a file was replaced with a symbolic link. */
+/** The last message means that a file was replaced with a symbolic link. */
 const VANISHED = /^(no such file or directory|not a directory|too many levels of symbolic links)$/i;
 
-/** Reads a line of the standard error of `restic backup --json`. Undefined if it is no error about a file. */
+/** Parses a stderr line of `restic backup --json`. Returns undefined unless it is an error about a file. */
 export function fileErrorOf(line: string): FileError | undefined {
   if (!line.startsWith("{")) return undefined;
   const { message_type: type, during, item: path = "", error } = JSON.parse(line) as ErrorLine;
@@ -37,22 +38,25 @@ export function fileErrorOf(line: string): FileError | undefined {
   const number = error?.Err;
   const message = error?.message ?? "";
   const reason = typeof number === "number" ? (REASONS[number] ?? `error ${number}`) : lastPart(message);
-  // the scan only estimates the size: a file that the backup cannot read has an error of its own
+  // Ignore scan errors: the scan only estimates the size, and the backup reports unreadable files separately.
   if (during === "scan" || VANISHED.test(reason)) return { path, reason, kind: "vanished" };
   const isUnclear = reason === "" || /changed type, refusing to archive$|readlink .*: invalid argument$/.test(message);
-  // restic replaces bytes that are not UTF-8, so such a name cannot be looked up
+  // restic replaces bytes that are not valid UTF-8, so such a path cannot be looked up.
   return { path, reason, kind: isUnclear && !path.includes("\uFFFD") ? "unclear" : "unreadable" };
 }
 
-/** `stat`: the file's times of birth and change in seconds, or the error of stat. A file that is newer than the backup replaced the one it missed. */
+/**
+ * True if the file was deleted or replaced during the backup. `stat` is its birth time and ctime in seconds, or the
+ * error message of stat.
+ */
 export function hasVanished(stat: string, backupStartS: number): boolean {
   const [, born, changed] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];
   if (born === undefined) return VANISHED.test(lastPart(stat));
-  // 0: the file system does not know the time of birth
+  // A birth time of 0 means that the file system does not record it.
   return (Number(born) || Number(changed)) >= backupStartS;
 }
 
-/** "a/b (permission denied)" */
+/** Formats an error like "a/b (permission denied)". */
 export function describeFileError({ path, reason }: FileError): string {
   const name = path.replace(/^(.*?\/)??_data\//s, "");
   return reason === "" ? name : `${name} (${reason})`;

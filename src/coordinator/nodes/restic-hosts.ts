@@ -1,4 +1,5 @@
-// Runs restic on nodes for the backups of volumes. For a repository on another node, restic is connected with an SFTP server there.
+// Runs restic on nodes to back up, verify and restore volumes. If the repository is on another node, restic is piped to
+// an SFTP server there.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
@@ -28,35 +29,35 @@ import { describeFileError, type FileError, fileErrorOf, hasVanished } from "./r
 import { differencesOf } from "./trial-restore.ts";
 import type { VolumeHostsInput } from "./volume-hosts.ts";
 
-/** A volume on a node, and where its backups are. */
+/** A volume on a node, and the repository for its backups. */
 export type BackupPlace = {
   readonly node: Node;
   readonly volume: Volume;
   readonly repository: BackupRepository;
-  /** The node of a repository that is on one. */
+  /** The node that holds the repository, if it is on a node. */
   readonly repositoryNode?: Node | undefined;
-  /** Variables for restic, in base64. */
+  /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
 };
 
 export type Snapshot = {
   readonly id: string;
   readonly atMs: number;
-  /** It is from a failed backup, and lacks files that could not be read. */
+  /** True if the snapshot is from a failed backup and lacks files that could not be read. */
   readonly isIncomplete?: true;
 };
 
 type BackupRequest = Omit<BackupOptions, "volume"> & {
-  /** How many backups are kept, as options of restic's "forget"; empty: all. */
+  /** The retention policy, as options for `restic forget`. If empty, all snapshots are kept. */
   readonly keep: readonly string[];
 };
 
 export type BackupOutcome = {
   readonly snapshot: string;
   readonly bytes: number;
-  /** How much of it was not in the repository before. */
+  /** The number of bytes that were not yet in the repository. */
   readonly addedBytes: number;
-  /** Why old backups were not removed; empty: they were. */
+  /** The reason why old backups could not be removed. Empty if there was no error. */
   readonly note: string;
 };
 
@@ -65,24 +66,27 @@ export type VerifyOutcome = { readonly files: number; readonly bytes: number };
 export type ResticHosts = {
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
   readonly backUp: (place: BackupPlace, options: BackupRequest) => Promise<BackupOutcome>;
-  /** The format of a repository that all these nodes can read. */
+  /** Returns the newest repository format that all these nodes can read. */
   readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
   readonly snapshots: (place: BackupPlace) => Promise<readonly Snapshot[]>;
-  /** Unpacks a backup beside its volume. Resolves when all of it is on the disk. `bytes`: about how much it is. */
+  /** Restores a snapshot into a staging volume, and resolves once it is on disk. `bytes` is the estimated size. */
   readonly restore: (place: BackupPlace, snapshot: string, bytes: number) => Promise<void>;
-  /** Unpacks the newest backup, compares it with its volume, and deletes it again. */
+  /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
   readonly verify: (place: BackupPlace, bytes: number) => Promise<VerifyOutcome>;
 };
 
-/** Results of more calls than that are never there at once. */
+/** Result files are numbered modulo this value. There are never this many at once. */
 const MAX_CALLS = 100;
 
-/** The kernel stamps files with a clock that can be a tick behind. */
+/** The kernel timestamps files with a clock that can lag by one tick. */
 const CLOCK_TICK_MS = 20;
-/** An error names so many files. */
+/** The maximum number of files that an error message lists. */
 const NAMED_FILES = 3;
 
-/** Runs a script. Its result can be large, so it is a stream; read it to its end, which deletes it. */
+/**
+ * Runs a restic script and streams its result file, which can be large. Read the stream to its end, so that the file is
+ * deleted.
+ */
 type Run = (place: BackupPlace, argvOf: (where: ResticPlace) => readonly string[]) => AsyncGenerator<Uint8Array>;
 type Runner = Pick<VolumeHostsInput, "clusterId" | "stream"> & { readonly run: Run };
 
@@ -111,7 +115,7 @@ export function createResticHosts(input: VolumeHostsInput): ResticHosts {
     backUp: (place, options) => backUp(runner, place, options),
     newFormat: async (nodes) => {
       const versions = nodes.map(async (node) => {
-        // a node that does not answer may have any version
+        // Treat the version of an unreachable node as unknown.
         const { stdout } = await shell(node)
           .exec(["sh", "-c", RESTIC_VERSION], { root: true })
           .catch(() => ({ stdout: "" }));
@@ -156,7 +160,10 @@ async function backUp(runner: Runner, place: BackupPlace, options: BackupRequest
   return { snapshot, bytes: summary.total_bytes_processed, addedBytes: summary.data_added, note };
 }
 
-/** Why a backup is incomplete, from the lines of restic's standard error. Undefined if it lacks only files that vanished. */
+/**
+ * Parses restic's stderr lines and returns the reason why the backup is incomplete. Returns undefined if it lacks only
+ * files that vanished.
+ */
 async function backupFailure(
   { stream }: Runner,
   { node, volume }: BackupPlace,
@@ -217,7 +224,7 @@ function someOf<Item>(items: readonly Item[], describe: (item: Item) => string):
   return items.length > NAMED_FILES ? `${named} and ${items.length - NAMED_FILES} more` : named;
 }
 
-/** The records of a stream, each of which ends with `separator`. */
+/** Splits a stream into records that each end with `separator`. */
 async function* split(bytes: AsyncIterable<Uint8Array>, separator: string): AsyncGenerator<string, void> {
   const decoder = new TextDecoder();
   let rest = "";
@@ -233,13 +240,16 @@ async function nextOf(records: AsyncGenerator<string, void>): Promise<string> {
   return (await records.next()).value ?? "";
 }
 
-/** The version that a host has, or would get. dnf's distributions have had a newer one than davit asks for from the start. */
+/**
+ * Prints the restic version that a host has or would install. Distributions with dnf have always shipped a version that
+ * is new enough.
+ */
 const RESTIC_VERSION = `version=$(restic version 2>/dev/null | cut -d' ' -f2)
 [ -n "$version" ] || version=$(apt-cache policy restic 2>/dev/null | sed -n 's/^ *Candidate: //p')
 [ -n "$version" ] || ! command -v dnf >/dev/null || version=0.16
 echo "$version"`;
 
-/** The second format compresses, and needs restic 0.14 on every node. */
+/** Format 2 supports compression, but needs restic 0.14 on every node. */
 export function repositoryFormat(versions: readonly string[]): 1 | 2 {
   const isNewer = (version: string): boolean => {
     const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)/.exec(version) ?? [];
@@ -248,7 +258,7 @@ export function repositoryFormat(versions: readonly string[]): 1 | 2 {
   return versions.every(isNewer) ? 2 : 1;
 }
 
-/** What restic needs is installed when it is needed first. */
+/** Installs restic on first use. */
 async function installRestic(host: HostCommands): Promise<void> {
   const found = await host.exec(["sh", "-c", "for name in restic apt-get dnf; do command -v $name; done"], {
     root: true,
@@ -279,7 +289,7 @@ function resticPlace({ node, volume, repository, repositoryNode }: BackupPlace):
   }
 }
 
-/** One a line; an empty line ends them. */
+/** Formats one variable per line. An empty line ends the list. */
 function secretLines(secrets: Readonly<Record<string, string>>): string {
   return `${Object.entries(secrets)
     .map(([variable, value]) => `${variable}=${value}\n`)
@@ -294,7 +304,7 @@ type Summary = {
 
 type ListedSnapshot = { readonly short_id: string; readonly time: string; readonly tags?: readonly string[] };
 
-/** Oldest first. */
+/** Lists the snapshots, oldest first. */
 async function listSnapshots({ run }: Runner, place: BackupPlace): Promise<readonly Snapshot[]> {
   const found = JSON.parse(await textOf(run(place, snapshotsArgv))) as readonly ListedSnapshot[] | null;
   return (found ?? [])

@@ -1,5 +1,6 @@
-// Decides when each node is sent its routes. Normally this is immediately. With many nodes and large changes, it sends to some nodes at a time and
-// then pauses for as long as that took, so that heartbeats and requests are not delayed. Commits in the meantime are sent as one change.
+// Throttles the sending of routes to nodes. Normally they are sent immediately. With many nodes and large changes, it
+// sends in short time slices and then pauses for as long as the sending took, so that heartbeats and API requests are
+// not delayed. Commits made meanwhile are merged into one update.
 
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
@@ -17,7 +18,7 @@ export class RoutesThrottle {
     this.#clock = clock;
   }
 
-  /** Adds sessions that may have something to send. */
+  /** Queues sessions that may have routes to send. */
   add(sessions: readonly Pick<NodeSession, "sendRoutes">[]): void {
     for (const session of sessions) this.#waiting.add(session);
     if (!this.#isUnderWay) this.#turn();

@@ -1,4 +1,5 @@
-// Opens the sessions with all nodes when the coordinator starts, and closes them when it stops. In between, each session reconnects by itself.
+// Opens the sessions with all nodes when the coordinator starts, and closes them when it stops. In between, `Sessions`
+// handles reconnects.
 
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Sessions } from "./sessions.ts";

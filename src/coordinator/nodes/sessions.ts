@@ -1,5 +1,5 @@
-// Keeps one session with each node of the state. It reconnects with growing waits, tries to reach a node through another one when its lease is about
-// to end, and sends work after commits that changed it.
+// Maintains one session with each node. Reconnects with backoff, tries to reach a node through other nodes when its
+// lease is about to expire, and sends assignments and routes after commits that change them.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -12,16 +12,19 @@ import { RoutesChanges } from "../documents/routes-sender.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 
-/** The wait before the next try. Attempt 0 is the first after a loss. `fraction` (0 to 1) spreads the tries of different nodes. */
+/**
+ * Returns the delay before a connection attempt. Attempt 0 is the first after a disconnect. `fraction` (0 to 1) adds
+ * jitter, so that nodes do not all reconnect at once.
+ */
 export type ReconnectPolicy = (attempt: number, fraction: number) => number;
 
-/** Through how many other nodes a silent node is tried at the same time. */
+/** The number of other nodes through which a silent node is probed at the same time. */
 const MAX_INDIRECT_PROBES = 2;
 
 type Link = {
   node: Node;
   session: NodeSession | undefined;
-  /** The result of the last try. Users see it while the node is not connected. */
+  /** The result of the last connection attempt. Users see it while the node is disconnected. */
   message: string;
   needsUpgrade: boolean;
   attempt: number;
@@ -36,7 +39,7 @@ export type SessionsInput = {
   readonly state: () => State;
   readonly context: Omit<SessionContext, "isFreeForRoutes" | "routesChanges">;
   readonly onContact: (id: NodeId) => void;
-  /** Why no session may stay open now; undefined if they may. */
+  /** Returns the reason why no session may stay open now, or undefined if sessions are allowed. */
   readonly pauseReason: () => string | undefined;
 };
 
@@ -54,7 +57,7 @@ export class Sessions {
       ...input.context,
       events: {
         ...input.context.events,
-        // before the first heartbeat, so that the node does not become ready
+        // Reject before the first heartbeat, so that the node does not become ready.
         welcomed: (id, welcome) => {
           const welcomed = input.context.events.welcomed(id, welcome);
           const reason = input.pauseReason();
@@ -66,7 +69,10 @@ export class Sessions {
     };
   }
 
-  /** Adds and removes connections to match the nodes of the state. Call it at the start and after commits that changed nodes. */
+  /**
+   * Adds and removes connections to match the nodes in the state. Call it at start-up and after commits that change
+   * nodes.
+   */
   sync(): void {
     if (this.#stopped) return;
     const { node: nodes } = this.#input.state();
@@ -111,24 +117,24 @@ export class Sessions {
     this.#dialSoon(link.node.id);
   }
 
-  /** Tries all nodes without a session now. */
+  /** Immediately retries all nodes that have no session. */
   retryAll(): void {
     for (const link of this.#links.values()) if (link.session === undefined) this.#retryNow(link);
   }
 
-  /** Why assignments of a connected node are not sent. */
+  /** Returns error messages about assignments that cannot be sent to a connected node. */
   workProblemsOf(id: NodeId): readonly string[] {
     return this.#links.get(id)?.session?.workProblems ?? [];
   }
 
-  /** The message to show for a node that is not connected. */
+  /** Returns the message to show for a disconnected node. */
   messageOf(id: NodeId): string {
     const link = this.#links.get(id);
     if (link === undefined) return "not connected yet";
     return link.session === undefined ? link.message : "";
   }
 
-  /** Whether the last try failed because the versions of agent and coordinator do not work together. */
+  /** True if the last attempt failed because the agent and coordinator versions are incompatible. */
   needsUpgrade(id: NodeId): boolean {
     const link = this.#links.get(id);
     return link?.session === undefined && link?.needsUpgrade === true;
@@ -138,12 +144,12 @@ export class Sessions {
     return this.#links.get(id)?.session !== undefined;
   }
 
-  /** Sends changed work to these nodes. */
+  /** Sends changed assignments to these nodes. */
   pushWork(touched: ReadonlySet<NodeId>): void {
     for (const id of touched) this.#links.get(id)?.session?.sendWork();
   }
 
-  /** Tells a node whose host is shutting down how many of its tasks are still moving. */
+  /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
   tellMoving(id: NodeId, tasks: number): void {
     this.#links.get(id)?.session?.sendMoving(tasks);
   }
@@ -153,16 +159,16 @@ export class Sessions {
     this.#routes.add([...this.#links.values()].flatMap(({ session }) => session ?? []));
   }
 
-  /** For how many milliseconds a connected node has had routes that it has not applied. */
+  /** Returns how long a connected node has had unapplied routes. */
   routesBehindMs(id: NodeId): number {
     return this.#links.get(id)?.session?.routesBehindMs ?? 0;
   }
 
-  /** Tries to reach a silent node through connected ones. True if it has a session afterwards. */
+  /** Tries to reach a silent node through connected ones. Resolves with true if it has a session afterwards. */
   async probeThrough(id: NodeId): Promise<boolean> {
     const link = this.#links.get(id);
     if (link === undefined) return false;
-    // the direct connection may work again by now
+    // The direct connection may work again by now.
     if (link.session === undefined) this.#retryNow(link);
     const others = [...this.#links.values()]
       .filter((other) => other.node.id !== id && other.session !== undefined)
@@ -175,7 +181,7 @@ export class Sessions {
     return results.some((result) => result.status === "fulfilled") || link.session !== undefined;
   }
 
-  /** Closes all sessions. They are opened again immediately. */
+  /** Closes all sessions. They reconnect immediately. */
   reopen(reason: string): void {
     for (const link of this.#links.values()) link.session?.close(reason);
   }
@@ -189,7 +195,7 @@ export class Sessions {
     }
   }
 
-  /** Call it when a session has ended. It schedules the next try. */
+  /** Schedules a reconnect. Call it when a session has closed. */
   sessionClosed(session: NodeSession, reason: string): void {
     const link = this.#links.get(session.node.id);
     if (link === undefined || link.session !== session) return;
@@ -243,13 +249,13 @@ export class Sessions {
     link.attempt = 0;
     older?.close("replaced by a newer connection");
     this.#input.onContact(link.node.id);
-    // before the work, because no container may start before the routes that contain it are applied
+    // Send the routes first, because a container may start only after the routes that include it are applied.
     session.sendRoutes();
     session.sendWork();
   }
 }
 
-/** Finds the nodes whose work is affected by committed changes. */
+/** Indexes tasks by node, to find the nodes whose assignments a commit affects. */
 export class WorkIndex {
   readonly #nodeOfTask = new Map<string, NodeId>();
   readonly #tasksOfNode = new Map<NodeId, Set<string>>();
@@ -262,7 +268,7 @@ export class WorkIndex {
     return this.#tasksOfNode.get(id) ?? new Set();
   }
 
-  /** Takes committed changes, and returns the nodes to send work to. */
+  /** Updates the index with committed changes, and returns the nodes whose assignments may have changed. */
   follow(changes: readonly Change[], state: State): ReadonlySet<NodeId> {
     const touched = new Set<NodeId>();
     for (const change of changes) {

@@ -1,16 +1,18 @@
-// Compares a trial restore with its volume. Each file of the volume that has not changed since the backup began must be in the restored
-// data, with the same type, size and checksum. The lists arrive as a stream, and only the differences are kept in memory. Pure.
+// Compares a test restore of a backup with its volume. Every file that has not changed since the backup began must be
+// in the restored data, with the same type, size and checksum. The file lists are streamed, and only the differences
+// are kept in memory. Pure.
 
 import { posix } from "node:path";
 
 export type Difference = { readonly path: string; readonly kind: "missing" | "differs" };
 
-/** A record is "FACTS ./PATH". The facts are either a checksum, or a letter for the type with the size. */
+/** A record has the form "FINGERPRINT ./PATH". The fingerprint is either a checksum, or a type letter with the size. */
 type Entry = { readonly facts: string; readonly path: string };
 
 /**
- * Reads three lists, each ended by an empty record: unchanged entries of the volume that the restored data lacks, restored entries that are not
- * among the unchanged ones, and the types and sizes of the entries that were still unchanged after the checksums were read.
+ * Reads three lists, each terminated by an empty record. The first has the unchanged volume entries that the restored
+ * data lacks. The second has the restored entries that match no unchanged entry. The third has the types and sizes of
+ * the entries that were still unchanged after the checksums were read.
  */
 export async function differencesOf(records: AsyncIterator<string>): Promise<readonly Difference[]> {
   const suspects = await Array.fromAsync(entriesOf(records));
@@ -22,7 +24,7 @@ export async function differencesOf(records: AsyncIterator<string>): Promise<rea
     if (identities.has(identityOf(entry))) foundElsewhere.add(identityOf(entry));
   }
   for await (const { path } of entriesOf(records)) if (paths.has(path)) unchanged.add(path);
-  // renaming a folder changes only the folder: its files are in the backup under their earlier paths
+  // Renaming a folder does not mark its files as changed, so the backup has them under their old paths.
   const wasRenamed = (entry: Entry): boolean =>
     foundElsewhere.has(identityOf(entry)) && foldersOf(entry.path).some((folder) => !unchanged.has(folder));
   const wrong = suspects.filter((entry) => unchanged.has(entry.path) && !wasRenamed(entry));
@@ -45,7 +47,7 @@ function identityOf({ facts, path }: Entry): string {
   return `${facts}/${posix.basename(path)}`;
 }
 
-/** "a/b/c" gives "a" and "a/b". */
+/** Returns "a" and "a/b" for "a/b/c". */
 function foldersOf(path: string): readonly string[] {
   return [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index));
 }

@@ -1,5 +1,5 @@
-// Makes the backups of volumes, tries them, and restores them. Each run is found anew from the state, and may be cut off and done again. So a
-// coordinator that starts in the middle continues.
+// Creates, verifies and restores volume backups. Each run is derived from the state and can safely be interrupted and
+// repeated, so it continues after a coordinator restart.
 
 import { accessTo, backupSecrets, keepPassword, PASSWORD_SECRET } from "../../core/commands/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
@@ -28,17 +28,17 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { BackupPlace, ResticHosts, Snapshot } from "./restic-hosts.ts";
 
-/** Schedules are looked at so often, however far away their next time is: the clock may be set. */
+/** Schedules are checked at this interval even if their next run is far away, because the clock may jump. */
 const LOOK_EVERY_MS = 30_000;
 const SHORTEST_WAIT_MS = 1_000;
-/** Errors that come again, however often one tries. */
+/** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["invalid_input", "conflict", "not_found", "not_supported", "in_use"]);
 
 export type VolumeBackupsInput = {
   readonly commandContext: () => CommandContext;
   readonly hosts: ResticHosts;
   readonly unseal: (sealed: string) => string;
-  /** A password that nobody has had before, sealed as a secret of this name. */
+  /** Generates a random password and returns it encrypted, as a secret with this name. */
   readonly newPassword: (name: string) => SecretValue;
 };
 
@@ -59,7 +59,7 @@ export class VolumeBackups extends Controller {
     return Math.max(SHORTEST_WAIT_MS, Math.min(LOOK_EVERY_MS, nextDueMs(queue.state, nowMs) - nowMs));
   }
 
-  /** The backups that a volume has now, read through a node. */
+  /** Lists a volume's snapshots by running restic on the given node. */
   async snapshots(volumeId: VolumeId, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const { hosts } = this.#input;
@@ -68,7 +68,7 @@ export class VolumeBackups extends Controller {
     return await hosts.snapshots(this.#placeOf(stage));
   }
 
-  /** One run of a volume at a time: they would wait for each other anyway. */
+  /** Starts at most one run per volume, because parallel runs would block each other anyway. */
   #startRuns(): void {
     const { queue, worldOf } = this.context;
     for (const record of queue.state.volumeBackup.values()) {

@@ -1,6 +1,6 @@
-// Keeps second copies of volumes on other nodes, and starts services from them when that is allowed. Most is copied while the services run. If they
-// write all the time, their containers are paused for the last changes, so that the copy shows one moment. Whatever is cut off, the earlier copy
-// stays whole, and the next try goes on.
+// Keeps replicas of volumes on other nodes, and promotes a replica when failover is allowed. Most data is copied while
+// the services run. If they write continuously, their containers are paused for the last changes, so that the replica
+// is a consistent snapshot. An interrupted sync leaves the previous replica intact, and the next attempt resumes it.
 
 import { isToPromote, promoteByItself } from "../../core/commands/promote-copy.ts";
 import {
@@ -19,9 +19,11 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { CopyHosts } from "./copy-hosts.ts";
 
-/** How often it looks for something to do. */
 const LOOK_MS = 2_000;
-/** Passes while the services run: each copies what changed during the one before. A short one leaves little for the time in which they stand still. */
+/**
+ * Sync passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
+ * little to copy during the pause.
+ */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 2_000;
 
@@ -31,7 +33,7 @@ export type VolumeCopiesInput = {
 
 export class VolumeCopies extends Controller {
   readonly #input: VolumeCopiesInput;
-  /** Nodes that data is read from now: one copy at a time for each. */
+  /** The source nodes of running syncs. Each node serves one sync at a time. */
   readonly #busy = new Set<string>();
 
   constructor(context: ControllerContext, input: VolumeCopiesInput) {
@@ -67,7 +69,7 @@ export class VolumeCopies extends Controller {
     });
   }
 
-  /** Begins and ends copies as the volumes' settings say. */
+  /** Creates and deletes replica records to match the volumes' settings. */
   async #syncRecords(): Promise<undefined> {
     const { queue, worldOf, clock } = this.context;
     const { hosts } = this.#input;
@@ -90,7 +92,7 @@ export class VolumeCopies extends Controller {
       const from = stage.kind === "copy" ? state.node.get(stage.from) : undefined;
       const atMs = stage.kind === "place" ? stage.atMs : from && (await this.#copy(from, to, volumes));
       if (atMs === undefined) return undefined;
-      // from here on the newer copy counts, also if this coordinator ends now
+      // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
       await queue.commit(copyArrived(copy, atMs));
       for (const volume of volumes) {
         const replaces = state.volumePin.get(volume.id)?.old?.includes(to.id) === true;
@@ -106,7 +108,7 @@ export class VolumeCopies extends Controller {
     }
   }
 
-  /** The moment that the copy shows. */
+  /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */
   async #copy(from: Node, to: Node, volumes: readonly Volume[]): Promise<number> {
     const { clock } = this.context;
     const { hosts } = this.#input;

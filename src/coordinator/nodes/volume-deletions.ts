@@ -1,5 +1,5 @@
-// Deletes the data of removed volumes on the nodes that have some: as soon as no task has it any more, and the node can be reached. What fails is
-// tried again with growing waits, for as long as the node is there.
+// Deletes the data of removed volumes from nodes, once no task uses it and the node is reachable. Failures are retried
+// with backoff for as long as the node exists.
 
 import { copyDeleted, copyKept, hindranceOf } from "../../core/commands/volume-deletions.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -9,7 +9,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 
 export type VolumeDeletionsInput = {
-  /** False when the node had nothing to delete. Rejects with the reason when the data stays. */
+  /** Resolves with false if the node had nothing to delete. Rejects if the data could not be deleted. */
   readonly deleteOn: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
 };
 

@@ -1,4 +1,4 @@
-// What the coordinator does with the data of volumes on nodes, through their agents.
+// Measures, exports, imports and moves the data of volumes on nodes, by running commands through their agents.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { VolumeId } from "../../core/model/ids.ts";
@@ -29,15 +29,21 @@ import { drain, type HostStream } from "../agent-client/host-stream.ts";
 import type { NodePipe } from "./node-pipes.ts";
 
 export type VolumeHosts = {
-  /** Bytes that volumes take up on a node, by name; what was not counted within seconds is left out. */
+  /**
+   * Returns the disk usage of volumes on a node, in bytes, keyed by name. Omits volumes that cannot be measured within
+   * a few seconds.
+   */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
-  /** The data of a volume as a tar archive, as it comes. */
+  /** Streams the data of a volume as a tar archive. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
-  /** Unpacks an archive beside the volume. Resolves when all of it is on the disk; leaves nothing when it fails. Returns the number of files that the volume has now. */
+  /**
+   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk, with the
+   * number of files that the volume currently has.
+   */
   readonly receive: (node: Node, volume: Volume, archive: AsyncIterable<Uint8Array>) => Promise<number>;
   /**
-   * Copies what has changed since the last time, everything at first. `isLast`: nothing writes to the volume any more, and the copy must be the same
-   * in the end.
+   * Copies the changes since the last pass, or everything the first time. `isLast` means that nothing writes to the
+   * volume any more, so the result must match it exactly.
    */
   readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean) => Promise<void>;
   /** Rejects with `conflict` if something on one of the nodes would make the last step of the move fail. */
@@ -53,9 +59,9 @@ export type VolumeHosts = {
     volume: Volume,
     how: Pick<Placing, "transferId" | "replaces" | "keepAs">,
   ) => Promise<boolean>;
-  /** Deletes data that has arrived and is not wanted any more. Never rejects. */
+  /** Deletes staged data that is no longer needed. Never rejects. */
   readonly discard: (node: Node, volume: Volume) => Promise<void>;
-  /** Deletes what copying has left on the node that a volume came from. Never rejects. */
+  /** Deletes the temporary files that a move left on the source node. Never rejects. */
   readonly tidy: (from: Node, volume: Volume) => Promise<void>;
 };
 
@@ -112,13 +118,13 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
       const argv = placeArgv({ ...how, incoming: incomingName(id), volume: name, labels: allLabels });
       return (await textOf(stream(node, argv))).trim() !== "";
     },
-    // an upload in progress uses the same staging volume
+    // An upload in progress uses the same staging volume.
     discard: async (node, volume) => (receiving.has(volume.id) ? undefined : await discard(node, volume)),
     tidy: (from, { id }) => drain(stream(from, forgetArgv(workOf(id)))).catch(() => undefined),
   };
 }
 
-/** Where a node keeps lists of a volume that moves away. */
+/** Returns the directory in which the source node keeps the file lists of a volume that is being moved. */
 function workOf(id: VolumeId): string {
   return `${STATE_DIR}/moves/${id}`;
 }

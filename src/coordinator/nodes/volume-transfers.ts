@@ -1,5 +1,5 @@
-// Brings data of volumes to their nodes, step by step. Each step is found anew from the state, and may be cut off and run again. So a
-// coordinator that starts in the middle continues.
+// Transfers volume data to its target node in stages. Each stage is derived from the state and can safely be
+// interrupted and repeated, so a transfer continues after a coordinator restart.
 
 import { replacedDataName } from "../../core/commands/replaced-data.ts";
 import {
@@ -20,7 +20,10 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeHosts } from "./volume-hosts.ts";
 
-/** Passes while the services run: each copies what changed during the one before. A short one leaves little for the time in which they stop. */
+/**
+ * Copy passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
+ * little to copy while they are stopped.
+ */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
@@ -30,7 +33,10 @@ export type VolumeTransfersInput = {
 
 export class VolumeTransfers extends Controller {
   readonly #input: VolumeTransfersInput;
-  /** Transfers whose temporary data is still to be deleted, with their volumes, which may be removed meanwhile. */
+  /**
+   * Transfers whose temporary data has not been deleted yet. Their volumes are kept here too, because those records may
+   * be removed meanwhile.
+   */
   readonly #unfinished = new Map<string, { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }>();
 
   constructor(context: ControllerContext, input: VolumeTransfersInput) {
@@ -68,7 +74,7 @@ export class VolumeTransfers extends Controller {
       });
   }
 
-  /** True while a job of an ended transfer still works on the temporary data of one of these volumes. */
+  /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
   #overlapsEndedTransfer({ id, volumeIds }: VolumeTransfer): boolean {
     return [...this.#unfinished].some(
       ([otherId, { transfer }]) =>
@@ -106,7 +112,7 @@ export class VolumeTransfers extends Controller {
       throw new Error(stage.why);
     } else if (stage.kind === "copy" && from !== undefined) {
       await this.#copyWhileRunning(id, from, to, volumes);
-      // copying may take hours, so the check of the command that started the move is repeated
+      // Copying may take hours, so repeat the check that ran when the move was requested.
       const refusal = await this.#refusalOf(transfer);
       await queue.commit(refusal === undefined ? holdTransfer(id, worldOf, clock.nowMs()) : endTransfer(id, refusal));
     } else {
@@ -131,13 +137,13 @@ export class VolumeTransfers extends Controller {
     }
   }
 
-  /** Deletes the temporary data of a transfer that has arrived, was cancelled or was given up. */
+  /** Deletes the temporary data of a transfer that has completed, was cancelled or has failed for good. */
   async #cleanUp(transfer: VolumeTransfer, volumes: readonly Volume[]): Promise<undefined> {
     const { state } = this.context.queue;
     const { hosts } = this.#input;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     for (const volume of volumes) {
-      // a later transfer of the volume may already use the same places
+      // A later transfer of the volume may already use the same temporary locations.
       if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.tidy(from, volume);
       if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await hosts.discard(to, volume);
     }
@@ -162,7 +168,7 @@ function volumesOf({ volume }: State, { volumeIds }: VolumeTransfer): readonly V
   return volumeIds.flatMap((id) => volume.get(id) ?? []);
 }
 
-/** What the node has under the volume's name is data of it. */
+/** True if the node's volume of this name holds current or stale data of this volume. */
 function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
   const { nodeIds = [], madeOn = [], old = [] } = volumePin.get(id) ?? {};
   return [...nodeIds, ...madeOn, ...old].includes(node.id);

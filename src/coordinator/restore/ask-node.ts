@@ -1,4 +1,5 @@
-// Asks a node what it has, without becoming its coordinator. It works with the keys of a backup, as long as the node knows one of them.
+// Queries nodes for their stored state without becoming their coordinator. This works with the keys from a backup, as
+// long as the node still trusts one of them.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { HeldReport } from "../../core/model/held-report.ts";
@@ -8,18 +9,21 @@ import type { Clock } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Trust } from "../keys/trust.ts";
 
-/** For each frame. */
+/** Applies to each frame. */
 const ANSWER_TIMEOUT_MS = 5_000;
 
 export type NodeAsker = {
   readonly dialer: AgentDialer<Node>;
   readonly trust: Pick<Trust, "heldToken">;
   readonly clock: Pick<Clock, "after">;
-  /** For agents that are too old to tell. */
+  /** Fallback for agents that are too old to report their stored state. */
   readonly readOld: (node: Node) => Promise<HeldReport>;
 };
 
-/** Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, and with `not_supported` if the agent is too old to tell. */
+/**
+ * Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported` if the agent is too old for
+ * this query.
+ */
 async function askNode({ dialer, trust, clock }: NodeAsker, node: Node): Promise<HeldReport> {
   const stream = await dialer.control(node);
   try {
@@ -52,7 +56,7 @@ function unexpected({ name }: Node, frame: AgentFrame): DavitError {
   return new DavitError("unavailable", `${name} gave another answer: ${frame.type}`);
 }
 
-/** Frames one by one. */
+/** Returns a reader that yields the stream's frames one by one. */
 function readerOf(stream: ControlStream, clock: Pick<Clock, "after">): { readonly next: () => Promise<AgentFrame> } {
   const waiting: AgentFrame[] = [];
   let ended: string | undefined;
@@ -84,7 +88,7 @@ function readerOf(stream: ControlStream, clock: Pick<Clock, "after">): { readonl
   };
 }
 
-/** What a node told, or why it did not. */
+/** A node's report, or the reason why there is none. */
 export type NodeAnswer = { readonly node: Node; readonly report?: HeldReport; readonly problem: string };
 
 async function askAny(asker: NodeAsker, node: Node): Promise<HeldReport> {
@@ -100,7 +104,7 @@ async function askAny(asker: NodeAsker, node: Node): Promise<HeldReport> {
   }
 }
 
-/** All at once. */
+/** Queries all nodes in parallel. */
 export async function askNodes(asker: NodeAsker, nodes: readonly Node[]): Promise<readonly NodeAnswer[]> {
   return await Promise.all(
     nodes.map((node) =>

@@ -1,4 +1,5 @@
-// Reads what a node has from the files of its agent, where that is too old to tell. This needs root on the node, and so the user's own SSH keys.
+// Reads a node's stored state from its agent's files, if the agent is too old to report it. This needs root on the
+// node, so it uses the user's own SSH keys.
 
 import type { HeldReport } from "../../core/model/held-report.ts";
 import type { Epoch } from "../../core/model/lease.ts";
@@ -28,7 +29,7 @@ export async function readOldAgent(
       chain: epoch === undefined ? [] : [epoch],
       isDriven: false,
       tasks: Object.values(work?.sections ?? {}).flatMap(({ content }) => (content.kind === "task" ? [content] : [])),
-      // told when it connects
+      // The agent reports the statuses when it connects.
       statuses: [],
       routes: Object.values(routes?.sections ?? {}).map(({ content }) => content),
       copies: [],
@@ -39,7 +40,7 @@ export async function readOldAgent(
 }
 
 async function readJson<Value>(shell: HostCommands, name: string): Promise<Value | undefined> {
-  // the result itself is limited, its parts are not
+  // Collect the output chunks, because the size of `stdout` in the result is limited.
   const parts: string[] = [];
   const path = `${STATE_DIR}/${name}`;
   const { exitCode } = await shell.exec(["cat", path], { root: true, onOutput: (text) => parts.push(text) });

@@ -1,4 +1,4 @@
-// What a restore is going to do, for the user to agree to. Pure.
+// Builds the preview of a restore that the user confirms. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { type CopyPosition, positionOfCopy } from "../../core/model/state-copy.ts";

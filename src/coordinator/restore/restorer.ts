@@ -1,5 +1,6 @@
-// Starts a coordinator's data from a backup. The backup is unpacked beside the present data and opened there, so that a bad one changes nothing. Then the
-// nodes are asked what they run, and the state is brought in line with it. Only at the end the new data takes the place of the old.
+// Restores a coordinator's data from a backup. The backup is unpacked and opened in a staging directory, so a bad
+// backup changes nothing. Then the nodes are queried for their running tasks, and the state is updated to match. The
+// new data replaces the old only at the end.
 
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -25,15 +26,15 @@ import { createTrust, signersOf } from "../keys/trust.ts";
 import { askNodes, type NodeAnswer, type NodeAsker } from "./ask-node.ts";
 import { previewOf } from "./preview.ts";
 
-/** Where a backup is unpacked, in the data directory. */
+/** The subdirectory of the data directory in which a backup is unpacked. */
 const UNPACKED = "restoring";
-/** What the data was restored from, so that a repeated command finds out. */
+/** The setting that records which backup was restored, so that a repeated command can be detected. */
 const RESTORED = "restored-from";
-/** After its coordinator's machine lost power, a node counts as connected until its lease ends. */
+/** After the coordinator's machine loses power, a node reports itself as connected until its lease expires. */
 const LEASE_WAIT_MS = 8_000;
 const ASK_AGAIN_MS = 1_000;
 
-/** The database and key of a coordinator that does not run. */
+/** Access to the database and key of a stopped coordinator. */
 export type DataFiles = {
   /** Rejects with `conflict` while a coordinator uses them. */
   readonly open: (dataDir: string) => Promise<{
@@ -48,7 +49,7 @@ export type RestorerInput = {
   readonly random: Random;
   readonly hasher: Hasher;
   readonly files: DataFiles;
-  /** Connections to the nodes, with the keys of a state. */
+  /** Opens connections to the nodes, using the keys in the given state. */
   readonly dial: (
     state: State,
     unseal: (sealed: string) => string,
@@ -118,11 +119,11 @@ function removeEmpty(dataDir: string): void {
     rmSync(join(dataDir, "lock"), { force: true });
     rmdirSync(dataDir);
   } catch {
-    // somebody else has written there meanwhile
+    // Another process has written to the directory meanwhile, so keep it.
   }
 }
 
-/** The state that is there now; undefined if there is none. */
+/** Loads the state that is currently in the data directory. Returns undefined if there is none. */
 async function lookAtPresent({ files }: RestorerInput, dataDir: string, force: boolean): Promise<Loaded | undefined> {
   if (!hasFiles(dataDir) || !readdirSync(dataDir).includes("davit.db")) return undefined;
   try {
@@ -173,7 +174,7 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
   return directory;
 }
 
-/** Asks all nodes. Throws `conflict` if a coordinator drives one of them, unless that is to end. */
+/** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
 async function ask(
   { clock, random, dial }: RestorerInput,
   directory: string,
@@ -215,7 +216,10 @@ function adoptionOf({ clock, random, hasher }: RestorerInput, state: State, answ
   return adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
 }
 
-/** Nodes obey a coordinator only if it knows whom they have obeyed. */
+/**
+ * Saves the adopted state and the nodes' epochs. A node accepts a coordinator only if its chain contains the last epoch
+ * that the node accepted.
+ */
 async function save(
   { clock }: RestorerInput,
   { store, adoptEpochs }: Awaited<ReturnType<DataFiles["open"]>>,

@@ -1,5 +1,6 @@
-// The history of usage in a file of its own beside the database, so that it makes no commits and is in no backup or copy of the state. The file is a
-// line of JSON, then the values of each series, all in gzip, whose checksum finds damage. It is replaced by renaming.
+// Stores the usage history in its own file next to the database, so that it causes no commits and is not part of any
+// backup. The file holds one line of JSON followed by the values of each series. It is gzipped, so the checksum detects
+// corruption, and it is replaced atomically by renaming.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,13 +10,13 @@ import { emptyHistory, type History, MAX_SERIES, SERIES_LENGTH } from "../../cor
 
 const FORMAT = 1;
 const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
-/** With room for the keys. */
+/** Allows 100 bytes for each series key. */
 const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
 
 type Head = { readonly format: number; readonly minute: number; readonly keys: readonly string[] };
 
 export type HistoryFile = {
-  /** Empty if there is no file. Rejects if it is damaged. */
+  /** Resolves with an empty history if there is no file. Rejects if the file is corrupt. */
   readonly read: () => Promise<History>;
   readonly write: (history: History) => Promise<void>;
 };
@@ -36,7 +37,7 @@ export function historyFileIn(dataDir: string): HistoryFile {
         await writeFile(`${path}.new`, await promisify(gzip)(encode(history)), { mode: 0o600, flush: true });
         await rename(`${path}.new`, path);
       } finally {
-        // on a full disk, the database needs the room more
+        // Delete a partial file, because on a full disk the database needs the space.
         await rm(`${path}.new`, { force: true });
       }
     },

@@ -1,5 +1,5 @@
-// Asks all nodes for their counters, and compares them with those of the last time. A node without a recent reading is asked twice. Nodes that do not
-// answer are named, and delay the others by seconds at most.
+// Reads the usage counters of all nodes and computes rates from the previous reading. A node without a recent reading
+// is read twice. Unresponsive nodes are listed in the result and delay it by a few seconds at most.
 
 import { iso } from "../../api/time.ts";
 import type { UsageView } from "../../contract/usage.ts";
@@ -11,19 +11,19 @@ import { checkedReading } from "../../core/usage/reading.ts";
 import { isSpan, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** Between two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
+/** Time between the two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
 const FIRST_SPAN_MS = 1_000;
-/** Includes making the connection. Shorter than the 5 s between two events of a watch. */
+/** Includes the time to connect. Shorter than the 5 s between two events of a watch. */
 const ANSWER_MS = 4_000;
 
 export type SamplerInput = {
   readonly clock: Clock;
   readonly world: () => World;
-  /** The answer of a node's agent. */
+  /** Fetches the raw counters from a node's agent. */
   readonly ask: (node: Node) => Promise<unknown>;
 };
 
-/** A node's counters, or why there are none. Never rejects. */
+/** Resolves with a node's counters, or with the reason why there are none. Never rejects. */
 export async function readNode({ clock, world, ask }: SamplerInput, node: Node): Promise<UsageReading | string> {
   const presence = world().presence.get(node.id);
   if (presence !== "ready") return `it is ${presence ?? "not connected"}`;
@@ -39,7 +39,10 @@ export async function readNode({ clock, world, ask }: SamplerInput, node: Node):
   }
 }
 
-/** Each call of the result gives the mean usage since the call before, if that was at most `maxSpanMs` ago. It never rejects. */
+/**
+ * Returns a function that measures the mean usage since its previous call, if that was at most `maxSpanMs` ago. The
+ * function never rejects.
+ */
 export function createSampler(input: SamplerInput, maxSpanMs: number): () => Promise<UsageView> {
   const { clock, world } = input;
   let last = new Map<string, UsageReading>();

@@ -1,5 +1,5 @@
-// Measures usage: once a minute for the history, and otherwise only when somebody asks. The two have separate readings, so the history is the same
-// whether or not somebody watches. Nothing of it goes through the commit queue.
+// Measures resource usage once a minute for the history, and on demand for API requests. The two use separate readings,
+// so requests do not affect the history. Nothing here uses the commit queue.
 
 import { iso } from "../../api/time.ts";
 import type { Usage } from "../../api/usage-backend.ts";
@@ -10,9 +10,9 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
 
-/** A mean over a longer time is not the present. */
+/** A mean over a longer time no longer counts as current usage. */
 const PRESENT_SPAN_MS = 12_000;
-/** However many callers ask, nodes are asked at most this often. */
+/** Nodes are queried at most this often, however many requests arrive. */
 const REUSE_MS = 1_500;
 /** A crash loses at most this much of the history. Each save writes the whole file. */
 const SAVE_EVERY_MINUTES = 5;
@@ -26,7 +26,7 @@ export class UsageMeter extends Controller implements Usage {
   readonly #sampleMinute: Usage["present"];
   #history = emptyHistory();
   #isSaved = true;
-  /** Reading and writing the file, one after the other. Never rejects. */
+  /** Serialises reads and writes of the file. Never rejects. */
   #fileWork: Promise<void>;
 
   constructor(context: ControllerContext, { ask, file }: UsageMeterInput) {
@@ -57,7 +57,7 @@ export class UsageMeter extends Controller implements Usage {
 
   async history(key: string, seconds: number): ReturnType<Usage["history"]> {
     await this.#fileWork;
-    // the minute that is being measured is no gap
+    // Leave out the minute that is still being measured, so that it does not show as a gap.
     const minute = this.#lastMinute() - (this.isReconciling ? 1 : 0);
     const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
     return { start: iso(startMs), ...view };
@@ -98,7 +98,7 @@ function untilNextMinuteMs(clock: Clock): number {
   return MINUTE_MS - (clock.nowMs() % MINUTE_MS) + 50;
 }
 
-/** Callers share a measurement while it runs, and for a moment after it. */
+/** Caches a measurement: callers share it while it runs and for a short time afterwards. */
 function reused<Result>(clock: Clock, measure: () => Promise<Result>): () => Promise<Result> {
   let result: Promise<Result> | undefined;
   let untilMs = 0;

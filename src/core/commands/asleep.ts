@@ -1,5 +1,5 @@
-// Scales services to zero while they are idle, and starts them again on a connection: which ones, when to check again, and the changes. A
-// service may have changed since it was chosen; then nothing happens. Pure.
+// Implements scale to zero: decides which services are idle and when to check again, scales them down, and wakes them
+// on a connection. A service that has changed since it was selected is skipped. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -11,7 +11,10 @@ import { Draft } from "./draft.ts";
 import { serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
-/** Whether scaling to zero would stop tasks. A service that is being changed stays active until that is done. */
+/**
+ * True if scaling to zero applies to the service and would stop tasks. A service stays active while a rollout is in
+ * progress.
+ */
 export function mayFallAsleep(state: State, service: Service): boolean {
   const { scale } = currentVersion(state, service).spec;
   const rollout = state.rollout.get(service.id)?.state;
@@ -22,7 +25,7 @@ export function mayFallAsleep(state: State, service: Service): boolean {
   );
 }
 
-/** Scales these services down: they had no connections for the configured time. */
+/** Scales down these services, which have had no connections for their idle time. */
 export function fallAsleep(state: State, ids: readonly ServiceId[]): CommandOutcome<void> {
   const draft = new Draft();
   for (const id of ids) {
@@ -35,7 +38,7 @@ export function fallAsleep(state: State, ids: readonly ServiceId[]): CommandOutc
   return draft.finish(undefined);
 }
 
-/** Starts these services again, because a connection arrived on this node. */
+/** Scales these services up again, because a connection arrived on the named node. */
 export function wakeUp(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
   const asleep = ids.flatMap((id) => state.service.get(id) ?? []).filter((service) => service.asleep !== undefined);
   if (asleep.length === 0) return unchanged(undefined);
@@ -54,15 +57,18 @@ function tasks(count: number): string {
 
 export type ScalePlan = {
   readonly asleep: readonly ServiceId[];
-  /** When to check again, in boot-time milliseconds; undefined: only after an event. */
+  /** When to check again (boot time in milliseconds). If undefined, check only after an event. */
   readonly nextMs: number | undefined;
 };
 
-/** `calledAtMs`: the last known connection to a service. All times are boot-time milliseconds of the coordinator. */
+/**
+ * Finds the idle services. `lastActivityMs` returns the time of a service's last known connection. All times use the
+ * coordinator's boot clock.
+ */
 export function planScale(world: World, calledAtMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
   const asleep: ServiceId[] = [];
   let nextMs: number | undefined;
-  // connections on a disconnected node are unknown
+  // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.
   const isHeard = [...world.state.node.values()].every(
     ({ id }) => world.presence.get(id) === "ready" || isLost(world, id),
   );

@@ -1,5 +1,5 @@
-// Passwords and keys for the backups of volumes. They are secrets of the cluster. Where a user names no password for a repository, davit makes
-// one for all of them, which "davit backup" keeps with the coordinator's state. Pure.
+// Resolves the passwords and keys for volume backups, which are stored as cluster secrets. If a user sets no repository
+// password, davit generates one shared default, which `davit backup` saves with the coordinator's state. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
@@ -11,10 +11,13 @@ import { Draft } from "./draft.ts";
 import { isEncryptedWith } from "./secret-users.ts";
 import { secretNamed, storeSecret } from "./stack-secrets.ts";
 
-/** The secret with davit's own password for repositories. */
+/** The name of the secret that holds the generated repository password. */
 export const PASSWORD_SECRET = "volume_backup_password";
 
-/** Stores davit's own password, unless there is one. Throws `not_found` when there was one once: backups are encrypted with it. */
+/**
+ * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are
+ * encrypted with it.
+ */
 export function keepPassword(state: State, value: SecretValue, context: CommandContext): CommandOutcome<void> {
   if (secretNamed(state, PASSWORD_SECRET) !== undefined) return unchanged(undefined);
   const user = [...state.volume.values()].find((volume) => isEncryptedWith(state, volume, PASSWORD_SECRET));
@@ -27,12 +30,12 @@ export function keepPassword(state: State, value: SecretValue, context: CommandC
   return draft.finish(undefined);
 }
 
-/** The secret with the password of a volume's repository. */
+/** Returns the name of the secret that holds the password of a volume's repository. */
 function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
   return backup?.password ?? PASSWORD_SECRET;
 }
 
-/** What a later restore needs to read the backups that go to `repository` now. */
+/** Returns the settings that a later restore needs to read the backups now written to `repository`. */
 export function accessTo(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
   const { secretEnv, sshKey } = volume.backup ?? {};
   return {
@@ -43,7 +46,7 @@ export function accessTo(repository: string, volume: Volume): NonNullable<Volume
   };
 }
 
-/** Variables for restic, in base64. Throws `not_found` for a secret that is not there. */
+/** Returns the environment variables for restic, with Base64 values. Throws `not_found` if a secret is missing. */
 export function backupSecrets(
   state: State,
   volume: Volume,

@@ -1,5 +1,5 @@
-// Commands for certificates and for the maintenance page of a service. Certificates arrive validated and encrypted: their plain text is
-// never in the state, an event or the audit log. Pure.
+// Defines the commands for certificates and for a service's maintenance page. Certificates arrive already validated and
+// encrypted, so their plain text never appears in the state, an event or the audit log. Pure.
 
 import type { Certificate } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
@@ -67,7 +67,7 @@ export function removeCertificate(name: string): Command<Certificate> {
   };
 }
 
-/** Requests a new certificate now, even after failures. Throws `conflict` for a user's own certificate. */
+/** Requests an immediate renewal, even after failures. Throws `conflict` for a certificate that the user added. */
 export function renewCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = find(state, "renew", name);
@@ -106,7 +106,7 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
   };
 }
 
-/** Routes whose certificates do not exist or are for other hosts. */
+/** Returns an error for each route whose certificate does not exist or does not cover its host. */
 export function certificateFaults(specs: readonly ServiceSpec[], state: State): readonly Fault[] {
   return specs.flatMap(({ name, ingress = [] }) =>
     ingress.flatMap(({ host, path, tls }) => {

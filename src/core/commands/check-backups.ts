@@ -1,4 +1,4 @@
-// Whether the backups that a volume asks for can be made at all. Pure.
+// Validates the backup settings of a volume. Pure.
 
 import { parseRepository, REPOSITORY_FORMS } from "../model/backup-repository.ts";
 import { DavitError } from "../model/errors.ts";

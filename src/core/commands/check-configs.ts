@@ -1,4 +1,5 @@
-// Checks that a stack's configs match what its services mount: each exists once, is complete and not too large. Pure.
+// Validates a stack's configs against the mounts of its services: each config must exist exactly once, be complete and
+// be within the size limits. Pure.
 
 import { reasonOf } from "../model/errors.ts";
 import { decodeFolder } from "../model/folder-contents.ts";
@@ -72,7 +73,7 @@ function contentsFault(
   hashBytes: (bytes: Uint8Array) => string,
 ): string | undefined {
   if (bytes.length > MAX_CONFIG_BYTES) return `is larger than ${MAX_CONFIG_BYTES / 1024} KB`;
-  // otherwise one content could have two IDs
+  // Require canonical Base64, or the same content could have two IDs.
   if (Buffer.from(bytes).toString("base64") !== config.data) return "is not base64";
   return hashBytes(bytes) === config.id ? undefined : "its id is not the SHA-256 of its contents";
 }

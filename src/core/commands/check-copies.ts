@@ -1,11 +1,11 @@
-// What a specification may say of second copies of volumes. Pure.
+// Validates the settings for volume replicas (`x-davit.copies`), which keep a volume's data on a second node. Pure.
 
 import { whyNotCopied } from "../facts/volume-transfers.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import { DEFAULT_COPY_EVERY_MS } from "../model/volume-copy.ts";
 import { type Fault, invalid } from "./fault.ts";
 
-/** Each copy looks at all files of the volume, on both nodes. */
+/** Each sync scans all files of the volume on both nodes. */
 const MIN_COPY_EVERY_MS = 60_000;
 
 export function copyFaults({ services, volumes }: StackSpec): readonly Fault[] {

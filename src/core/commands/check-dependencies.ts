@@ -1,4 +1,5 @@
-// Checks that dependencies between services can be met, and finds services that restart together with others. Pure.
+// Validates the dependencies between services (`depends_on`), and finds the services that restart together with a
+// dependency. Pure.
 
 import type { Dependency, ServiceSpec } from "../model/service-spec.ts";
 import { nearest } from "../model/nearest.ts";
@@ -38,7 +39,7 @@ function problemOf(
     : undefined;
 }
 
-/** The cycle that contains a service, if there is one. */
+/** Returns the dependency cycle that contains a service, if there is one. */
 function circleFrom(start: string, byName: ReadonlyMap<string, ServiceSpec>): readonly string[] | undefined {
   const open: (readonly string[])[] = [[start]];
   const seen = new Set<string>();
@@ -53,7 +54,7 @@ function circleFrom(start: string, byName: ReadonlyMap<string, ServiceSpec>): re
   return undefined;
 }
 
-/** Services that restart because a dependency does (`restart: true`), directly or through others. */
+/** Returns the services that restart because a direct or indirect dependency does (`restart: true`). */
 export function restartedWith(services: readonly ServiceSpec[], changed: ReadonlySet<string>): ReadonlySet<string> {
   const found = new Set<string>();
   const isHit = (name: string): boolean => changed.has(name) || found.has(name);

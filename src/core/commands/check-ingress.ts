@@ -1,4 +1,5 @@
-// Checks a stack's HTTP routes: names, options, targets, and that no two services use one host and path. Pure.
+// Validates a stack's ingress routes: host names, paths, options and ports. No two services may use the same host and
+// path. Pure.
 
 import {
   covers,
@@ -45,7 +46,10 @@ function routeProblems(route: IngressSpec): readonly string[] {
   return problems.map((problem) => `ingress ${host}${path}: ${problem}`);
 }
 
-/** Returns conflicts with other routes. `outside`: services of other stacks or of none. `hasDnsHook`: wildcard certificates are possible. */
+/**
+ * Returns conflicts with other routes. `otherServices` are the services outside this stack. Wildcard certificates need
+ * `hasDnsHook`.
+ */
 export function ingressClashes(
   specs: readonly ServiceSpec[],
   outside: readonly ServiceSpec[],
@@ -72,7 +76,7 @@ export function ingressClashes(
   ];
 }
 
-/** A TLS passthrough route gets all connections of its host, so no other route can have a path of it. */
+/** A TLS passthrough route receives all connections to its host, so no other route can serve a path on that host. */
 function tcpFaults(all: readonly ServiceSpec[], mine: ReadonlySet<ServiceSpec>): readonly Fault[] {
   const routes = all.flatMap((spec) => (spec.ingress ?? []).map((route) => ({ spec, route })));
   return routes
@@ -99,7 +103,7 @@ function wildcard(where: string, host: string): Fault {
   };
 }
 
-/** With any route, the ingress proxy uses ports 80 and 443 on every node. */
+/** If any route exists, the ingress proxy uses ports 80 and 443 on every node, so no service can publish them. */
 function doorFaults(all: readonly ServiceSpec[], mine: ReadonlySet<ServiceSpec>): readonly Fault[] {
   const routed = all.find(({ ingress = [] }) => ingress.length > 0);
   if (routed === undefined) return [];

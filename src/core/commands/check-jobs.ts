@@ -1,4 +1,5 @@
-// Checks a stack's jobs: schedules have a next time, and the jobs that they run after exist and form no cycle. Pure.
+// Validates a stack's jobs. Each schedule must have a next run time, and the jobs listed in `after` must exist and form
+// no cycle. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { type JobSpec, MAX_KEPT_RUNS, type NextTick } from "../model/job.ts";
@@ -24,7 +25,7 @@ export function jobFaults(
   return faults;
 }
 
-/** Jobs that run after a missing job, or after themselves. */
+/** Returns errors for jobs that run after a missing service, after a service that is not a job, or in a cycle. */
 export function orderFaults(services: readonly ServiceSpec[], outside: readonly ServiceSpec[]): readonly Fault[] {
   const known = new Map([...outside, ...services].map((service) => [service.name, service]));
   const faults = services.flatMap((service) =>
@@ -79,7 +80,7 @@ function scheduleFaults(
   }
 }
 
-/** The first cycle, from a job back to itself. */
+/** Returns the first cycle found, as a path from a job back to itself. */
 function circleIn(known: ReadonlyMap<string, ServiceSpec>, names: readonly string[]): readonly string[] | undefined {
   const cleared = new Set<string>();
   const walk = (name: string, path: readonly string[]): readonly string[] | undefined => {

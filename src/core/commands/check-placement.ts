@@ -1,5 +1,5 @@
-// Checks placement rules: constraints, spread preferences, and references to other services, which may be in the stack or exist already.
-// Pure.
+// Validates placement rules: constraints, spread preferences, and references to other services, which may be in the
+// stack or already deployed. Pure.
 
 import { nearest } from "../model/nearest.ts";
 import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../model/service-spec.ts";
@@ -32,7 +32,7 @@ function priorityProblems({ priority = 0, preempt = false }: PlacementSpec): rea
     : [];
 }
 
-/** A service cannot have both affinity and anti-affinity to another one. */
+/** A service cannot require both affinity and anti-affinity to the same service. */
 function contradictions({ affinity = [], antiAffinity = [], with: partner }: PlacementSpec): readonly string[] {
   const away = new Set(antiAffinity.filter(({ required }) => required).map(({ service }) => service));
   const near = affinity.filter(({ required }) => required).map(({ service }) => service);
@@ -42,7 +42,7 @@ function contradictions({ affinity = [], antiAffinity = [], with: partner }: Pla
     .map((service) => `requires both affinity and anti-affinity to ${service}`);
 }
 
-/** Returns the errors in references to other services. `all`: every service after the change. */
+/** Returns the errors in references to other services. `all` lists every service as it will be after the change. */
 export function namedServiceFaults(specs: readonly ServiceSpec[], all: readonly ServiceSpec[]): readonly Fault[] {
   const byName = new Map(all.map((spec) => [spec.name, spec]));
   return specs.flatMap((spec) => {
@@ -68,7 +68,7 @@ function unknownService(key: string, service: string, known: Iterable<string>): 
   return `${key}: there is no service '${service}'; ${hint}`;
 }
 
-/** The target of `with` must have slots, and must not have `with` for this service in turn. */
+/** The target of `with` (co-location) must be a replicated service, and `with` references must not form a cycle. */
 function partnerFaults(spec: ServiceSpec, byName: ReadonlyMap<string, ServiceSpec>): readonly Fault[] {
   const way = [spec.name];
   let next = byName.get(spec.template.placement.with ?? "");

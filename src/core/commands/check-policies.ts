@@ -1,11 +1,12 @@
-// Checks update and rollback policies: their numbers, and whether new tasks can run beside old ones if the strategy needs that. Pure.
+// Validates update and rollback policies: their numeric ranges and, for canary and blue-green updates, whether new
+// tasks can run next to old ones. Pure.
 
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "../model/update-policy.ts";
 import { needsStopFirst } from "../plan/stop-first.ts";
 import { type Fault, invalid } from "./fault.ts";
 
-/** A shorter deadline would end updates that are only slow. */
+/** A shorter deadline would fail updates that are merely slow. */
 const MIN_DEADLINE_MS = 1_000;
 
 export function policyFaults(spec: ServiceSpec): readonly Fault[] {
@@ -53,7 +54,10 @@ function strategyFaults(where: string, strategy: UpdateStrategy): readonly Fault
   return faults;
 }
 
-/** New tasks run beside the old ones, so they must not need the same exclusive resources. */
+/**
+ * Canary and blue-green updates run new tasks next to the old ones, so the two must not need the same exclusive
+ * resources.
+ */
 function trialFaults({ name, mode, template }: ServiceSpec, { kind }: UpdateStrategy): readonly Fault[] {
   if (isJobMode(mode)) return [invalid(name, `update: a job is not updated, so it takes no strategy ${kind}`)];
   const faults: Fault[] = [];
@@ -67,7 +71,7 @@ function trialFaults({ name, mode, template }: ServiceSpec, { kind }: UpdateStra
       ...invalid(name, `update: ${kind} runs two versions side by side, and both would write to its volume`),
       wayOut: "mount the volume read-only, or leave the strategy out: the old task then stops first",
     });
-  // every node answers on a port of mode ingress, whatever runs there: only the engine's own ports belong to one task
+  // Only host-mode ports belong to a single task. Every node serves an ingress-mode port, whatever runs there.
   const fixed = template.ports.find((port) => port.mode === "host" && port.published.from === port.published.to);
   if (mode.kind === "global" && fixed !== undefined)
     faults.push({

@@ -1,4 +1,4 @@
-// Checks whether a service can scale to zero. Pure.
+// Validates that a service with `x-davit.scale` can scale to zero. Pure.
 
 import { isPort } from "../model/published-port.ts";
 import { MAX_WAKING_PORTS, MIN_IDLE_MS } from "../model/scale.ts";

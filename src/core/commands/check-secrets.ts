@@ -1,5 +1,5 @@
-// Checks how services use secrets, and the secrets that come with a stack: names, places in the container, and what a variable can hold. Values
-// stand in no message. Pure.
+// Validates the secrets that are deployed with a stack, and how services use secrets: names, mount targets and
+// environment variables. Error messages never contain secret values. Pure.
 
 import { nearest } from "../model/nearest.ts";
 import type { Secret, SecretValue } from "../model/secret.ts";
@@ -13,16 +13,18 @@ const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE = /^[^=\p{Cc}]+$/u;
 const MODES = 0o7777;
 
-/** A value on its way into the cluster: sealed before any command sees it. */
+/** A secret sent by a client. Its value is encrypted before any command sees it. */
 export type GivenSecret = { readonly name: string; readonly labels?: Labels; readonly value: SecretValue };
 
-/** Returns the fault of a secret's name, if there is one. `where`: its place in a Compose file, if it is from one. */
+/**
+ * Returns an error if a secret's name is invalid. `where` is its location in the Compose file, if it comes from one.
+ */
 export function secretNameFaults(name: string, where = `secrets.${name.slice(0, 60)}`): readonly Fault[] {
   if (NAME.test(name)) return [];
   return [invalid(where, "a secret's name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit")];
 }
 
-/** Returns all errors in how a service uses secrets, whatever their values are. */
+/** Returns all errors in a service's use of secrets that do not depend on their values. */
 export function secretUseFaults({ name, template }: ServiceSpec): readonly Fault[] {
   const { mounts, secretEnv = [], env } = template.container;
   const faults: Fault[] = [];
@@ -42,7 +44,7 @@ export function secretUseFaults({ name, template }: ServiceSpec): readonly Fault
   return faults;
 }
 
-/** Returns all errors in the secrets of a stack: those that came with it, and those that its services name. */
+/** Returns all errors in a stack's secrets, both those sent with it and those that its services refer to. */
 export function stackSecretFaults(
   state: State,
   stack: string,
@@ -73,7 +75,7 @@ export function stackSecretFaults(
   return faults;
 }
 
-/** Returns why a stack cannot give this value to an existing secret. */
+/** Returns an error if this stack may not set an existing secret to this value. */
 function changeFaults(state: State, existing: Secret | undefined, stack: string, value: SecretValue): readonly Fault[] {
   if (existing === undefined) return [];
   const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
@@ -101,7 +103,7 @@ function takenFaults(existing: Secret): readonly Fault[] {
   return [fault];
 }
 
-/** Returns an error for each variable of a service whose value is binary. */
+/** Returns an error for each environment variable whose secret has a binary value. */
 export function variableFaults(
   { name, template }: ServiceSpec,
   valueOf: (secret: string) => SecretValue | undefined,

@@ -1,15 +1,22 @@
-// Limits on the size of a service. Each of its tasks is sent to its node as one piece, and so are its ingress routes. Pure.
+// Enforces size limits on a service. Each task is sent to its node in a single frame, and so are the service's ingress
+// routes. Pure.
 
 import type { ServiceSpec, VolumeSpec } from "../model/service-spec.ts";
 import { describeSize, jsonBytes } from "../protocol/sizes.ts";
 import type { Fault } from "./fault.ts";
 
-/** Linux starts no program with more than 2 MiB of environment and arguments. With its placeholders filled in, a task still fits into one frame. */
+/**
+ * Linux cannot start a program with more than 2 MiB of environment and arguments. A task of this size still fits into
+ * one frame after its placeholders are expanded.
+ */
 const MAX_SERVICE_BYTES = 2 * 1024 * 1024;
-/** Enough for the largest number of routes, each with two pages of the largest size. */
+/** Enough for the maximum number of routes, each with two pages of the maximum size. */
 const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
 
-/** `volumes`: those of the stack. The settings of the mounted ones are sent with each task, so they count too. */
+/**
+ * `volumes` are the stack's volumes. The settings of the mounted ones are sent with each task, so they count towards
+ * the limit.
+ */
 export function sizeFaults({ ingress = [], ...spec }: ServiceSpec, volumes: readonly VolumeSpec[]): readonly Fault[] {
   const names = new Set(spec.template.container.mounts.flatMap((one) => (one.kind === "volume" ? one.volume : [])));
   const mounted = volumes.filter(({ name }) => names.has(name)).map(({ driverOpts, labels }) => [driverOpts, labels]);

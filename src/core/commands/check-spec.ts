@@ -1,5 +1,6 @@
-// Whether a stack's specifications can be accepted at all: names, numbers, what is mounted and attached, ports that collide for certain,
-// and what davit does not do yet, by name. Every fault is reported at once, with the service it is in. Pure.
+// Validates a stack's specification before it is deployed: names, ranges, references to volumes and networks, definite
+// port conflicts, and features that davit does not support yet. All errors are reported at once, each with its service.
+// Pure.
 
 import { portOwner } from "../facts/ports.ts";
 import { MAX_OWN_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_OWN_LEASE_MS } from "../facts/tasks.ts";
@@ -30,15 +31,18 @@ import { secretUseFaults } from "./check-secrets.ts";
 import { replicaVolumeFaults } from "./replica-volumes.ts";
 import { type Fault, invalid, refuse } from "./fault.ts";
 
-/** More replicas than ten nodes of a /24 each can hold are a slip of the finger. */
+/** More replicas than this are almost certainly a typo: ten nodes with a /24 subnet each could not hold them. */
 export const MAX_REPLICAS = 10_000;
-/** Services in one stack: a commit holds them all. */
+/** Maximum number of services in a stack, because all of them are saved in one commit. */
 export const MAX_SERVICES = 500;
 
 const SERVICE_NAME = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
-/** Throws one DavitError that lists every fault; its code is that of the gravest. `outside`: the services of no stack and of others. */
+/**
+ * Throws one DavitError that lists all errors and has the code of the most serious one. `otherServices` are the
+ * services outside this stack.
+ */
 export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], context: CommandContext): void {
   const faults: Fault[] = [];
   if (!isStackName(spec.name))
@@ -75,12 +79,12 @@ export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], con
   refuse(`deploy ${spec.name}`, faults);
 }
 
-/** Throws like `checkStack`, for one service on its own. */
+/** Like `checkStack`, but for a single service. */
 export function checkService(what: string, spec: ServiceSpec, context: CommandContext): void {
   refuse(what, [...serviceFaults(spec, context), ...sizeFaults(spec, [])]);
 }
 
-/** Throws `invalid_input` for a number of replicas out of range. */
+/** Throws `invalid_input` if the number of replicas is out of range. */
 export function checkReplicas(what: string, replicas: number): void {
   refuse(what, replicaFaults(what, replicas));
 }
@@ -130,7 +134,7 @@ function serviceFaults(spec: ServiceSpec, context: CommandContext): readonly Fau
   return [...faults, ...lossFaults(spec, context)];
 }
 
-/** What becomes of tasks on a node that is lost. */
+/** Validates the settings that control what happens to tasks on a lost node. */
 function lossFaults(
   { name, mode, template, replaceAfterMs }: ServiceSpec,
   { hasFence }: CommandContext,
@@ -176,7 +180,7 @@ function lossFaults(
   return faults;
 }
 
-/** In the host's network a container's ports are the host's own; without one nothing can be reached. */
+/** In network mode host, a container's ports are the host's own. In network mode none, the container is unreachable. */
 function networkFaults(where: string, { container, ports, networks, health }: TaskTemplate): readonly Fault[] {
   const mode = container.networkMode;
   if (mode === undefined) return [];
@@ -188,7 +192,7 @@ function networkFaults(where: string, { container, ports, networks, health }: Ta
   return faults;
 }
 
-/** How it is reached: what is said there must be sayable. */
+/** Validates the settings for how clients reach the service, such as the drain time and the access policy. */
 function reachFaults({ name, mode, template, reach = {} }: ServiceSpec): readonly Fault[] {
   const { drainMs = 0, policy = [] } = reach;
   const faults: Fault[] = [];
@@ -248,7 +252,10 @@ function referenceFaults(service: ServiceSpec, stack: StackSpec): readonly Fault
   ];
 }
 
-/** Two services that can never share a node, one of which is on every node: the other would wait for ever. In words, or undefined. */
+/**
+ * Returns a message if two services publish the same port and one of them runs on every node. The other could then
+ * never be placed.
+ */
 export function certainPortConflict(a: ServiceSpec, b: ServiceSpec): string | undefined {
   const isEverywhere = (spec: ServiceSpec): boolean =>
     spec.mode.kind === "global" &&

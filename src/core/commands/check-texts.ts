@@ -1,12 +1,13 @@
-// Checks that texts which become a line in a file on a node have no line break. Otherwise a search domain could add its own line to
-// resolv.conf. The API accepts any text, so checking Compose files is not enough. Pure.
+// Rejects line breaks and other control characters in values that become a line of a file on a node. Otherwise a search
+// domain could inject a line into resolv.conf. The API accepts any text, so validating Compose files is not enough.
+// Pure.
 
 import type { NetworkSpec, ServiceSpec } from "../model/service-spec.ts";
 import { type Fault, invalid } from "./fault.ts";
 
 const CONTROL = /[^\P{Cc}\t]/u;
 
-/** Returns the errors in a service's texts, with the keys of Compose files. */
+/** Returns the errors in a service's text values, each named by its Compose key. */
 export function textFaults({ name, template }: ServiceSpec): readonly Fault[] {
   const { container, networks } = template;
   const { hostname, domainname, runtime } = container;
@@ -27,7 +28,7 @@ export function textFaults({ name, template }: ServiceSpec): readonly Fault[] {
   );
 }
 
-/** Names of networks are shown in tables and events. */
+/** Network names must fit on one line, because they appear in tables and events. */
 export function networkNameFaults(networks: readonly NetworkSpec[]): readonly Fault[] {
   return networks
     .filter(({ name }) => name === "" || name.length > 255 || CONTROL.test(name))

@@ -1,37 +1,40 @@
-// A command is a pure function from the committed state to the changes of one request, or an error. The commit queue runs it when its turn
-// comes, so it changes exactly the state that it checked. Pure.
+// Defines commands. A command is a pure function that maps the committed state to the changes for one request, or
+// throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
 import type { NextTick } from "../model/job.ts";
 import type { IdSource } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
-/** What a command can read besides the state. */
+/** The inputs of a command other than the state. */
 export type CommandContext = {
   /** Wall-clock milliseconds since 1970. */
   readonly nowMs: number;
   readonly newId: IdSource;
-  /** Lower-case hex of SHA-256 over a text. */
+  /** Returns the SHA-256 of a text as lower-case hex. */
   readonly hash: (text: string) => string;
-  /** Lower-case hex of SHA-256 over bytes. */
+  /** Returns the SHA-256 of bytes as lower-case hex. */
   readonly hashBytes: (bytes: Uint8Array) => string;
   readonly nextTick: NextTick;
-  /** Nodes have a watchdog that stops tasks without a lease even if the agent is dead. Absent: no node has one yet. */
+  /**
+   * True if nodes have a watchdog that stops tasks when their lease expires, even if the agent is dead. No node has one
+   * yet.
+   */
   readonly hasFence?: boolean;
-  /** Who sent the request: "socket" for the local socket, otherwise the token's name. */
+  /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
-  /** The coordinator has a hook for DNS challenges. */
+  /** True if the coordinator has a hook for ACME DNS challenges. */
   readonly provesByDns?: boolean;
 };
 
-/** The record must still be at this index when the commit happens (0: must not exist). */
+/** The record must still have this index at commit time. Index 0 means that it must not exist. */
 export type RecordGuard = {
   readonly kind: RecordKind;
   readonly id: string;
   readonly index: number;
 };
 
-/** What a command commits. Without changes there are no events and no audit entry. */
+/** The data that a command commits, and its result. Without changes there are no events and no audit entry. */
 export type CommandOutcome<Result> = {
   readonly changes: readonly Change[];
   readonly guards: readonly RecordGuard[];
@@ -43,12 +46,12 @@ export type CommandOutcome<Result> = {
 /** Throws DavitError if the request is invalid. It must be pure, because it may run more than once. */
 export type Command<Result> = (state: State, context: CommandContext) => CommandOutcome<Result>;
 
-/** Longest message of an audit entry: a deploy of a hundred services must not fill the history with itself. */
+/** Maximum length of an audit message, so that deploying a hundred services does not flood the audit log. */
 const MAX_AUDIT_MESSAGE = 500;
-/** Longest subject: no name is longer, but what a caller writes into a URL may be. */
+/** Maximum length of an audit subject. No valid name is longer, but a name from a URL may be. */
 const MAX_AUDIT_SUBJECT = 255;
 
-/** An audit entry with long texts shortened. */
+/** Returns the audit entry with long texts truncated. */
 export function auditEntry(entry: AuditDraft): AuditDraft {
   return { ...entry, subject: cut(entry.subject, MAX_AUDIT_SUBJECT), message: cut(entry.message, MAX_AUDIT_MESSAGE) };
 }
@@ -57,7 +60,10 @@ function cut(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length)}…` : text;
 }
 
-/** Adds an audit entry to a command that changes something. Without `subject` it names that of the first event. */
+/**
+ * Wraps a command so that it adds an audit entry when it changes something. `subject` defaults to the subject of the
+ * first event.
+ */
 export function withAudit<Result>(
   actor: string,
   action: string,
@@ -74,7 +80,7 @@ export function withAudit<Result>(
   };
 }
 
-/** An outcome without changes. */
+/** Returns an outcome without changes. */
 export function unchanged<Result>(result: Result): CommandOutcome<Result> {
   return { changes: [], guards: [], events: [], audit: [], result };
 }

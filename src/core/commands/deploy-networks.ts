@@ -1,4 +1,5 @@
-// Creates, updates and removes the networks of a stack in a deployment. A network exists until the last stack that is on it has left. Pure.
+// Creates, updates and removes a stack's networks during a deployment. A network exists until the last stack has
+// stopped using it. Pure.
 
 import { isSame } from "../model/canonical.ts";
 import type { Network } from "../model/records.ts";
@@ -26,12 +27,18 @@ export function deployNetwork(deploy: Deploy, spec: NetworkSpec): void {
   note(deploy, "update", "network", existing, "its settings changed");
 }
 
-/** Whether the stack that created a network has left it to the other stacks on it. Then any stack may define the network. */
+/**
+ * True if the stack that created the network no longer uses it, but other stacks do. Any stack may then define the
+ * network.
+ */
 function isAbandoned(state: State, network: Network): boolean {
   return network.external && !stacksOn(state, network).has(network.stack);
 }
 
-/** Removes the networks that the stack leaves. One that other stacks are on keeps its settings and becomes external. */
+/**
+ * Removes the networks that the stack no longer uses. A network that other stacks still use keeps its settings and
+ * becomes external.
+ */
 export function removeNetworks(deploy: Deploy, wanted: ReadonlySet<string>): void {
   const { state, stack, draft } = deploy;
   const left = [...state.network.values()].filter(
@@ -52,7 +59,7 @@ export function removeNetworks(deploy: Deploy, wanted: ReadonlySet<string>): voi
   }
 }
 
-/** The stacks that have a service on a network; undefined stands for services without a stack. */
+/** Returns the stacks that have a service on the network. Undefined represents services without a stack. */
 function stacksOn(state: State, { name }: Network): ReadonlySet<string | undefined> {
   const members = [...state.service.values()].filter((service) =>
     specOf(state, service).template.networks.some(({ network }) => network === name),

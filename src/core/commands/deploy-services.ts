@@ -1,4 +1,4 @@
-// Creates, updates and removes the services of a stack in a deployment. Pure.
+// Creates, updates and removes a stack's services during a deployment. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { shortReference } from "../model/image.ts";
@@ -60,7 +60,7 @@ function createService(deploy: Deploy, spec: ServiceSpec): void {
   step(deploy, "create", "service", spec.name, description, "service.created");
 }
 
-/** Existing services whose tasks are replaced. */
+/** Returns the names of the existing services whose tasks the deployment replaces. */
 export function changedTemplates(state: State, spec: StackSpec, context: CommandContext): ReadonlySet<string> {
   const changed = new Set<string>();
   for (const service of state.service.values()) {
@@ -74,7 +74,7 @@ export function changedTemplates(state: State, spec: StackSpec, context: Command
   return changed;
 }
 
-/** False when nothing differs. */
+/** Updates the service to match `spec`. Returns false if nothing differs. */
 function updateExisting(deploy: Deploy, service: Service, spec: ServiceSpec): boolean {
   const { state, context, draft } = deploy;
   const before = currentVersion(state, service);
@@ -106,7 +106,7 @@ function updateExisting(deploy: Deploy, service: Service, spec: ServiceSpec): bo
   return true;
 }
 
-/** Describes which port the service got from each range. */
+/** Describes which port was assigned to the service from each range. */
 function chosenPorts({ template }: ServiceSpec, given: readonly PublishedPort[]): readonly string[] {
   const ranges = template.ports.filter(({ published }) => published.from !== published.to);
   return given
@@ -114,7 +114,7 @@ function chosenPorts({ template }: ServiceSpec, given: readonly PublishedPort[])
     .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
 }
 
-/** Gives the service a virtual address if it needs one now, or releases it. */
+/** Assigns the service its published ports, and allocates or releases its virtual address as needed. */
 function addressed(deploy: Deploy, service: Service, spec: ServiceSpec): Service {
   const { address, ports: _ports, ...rest } = service;
   const ported = { ...rest, ...portsOf(deploy, spec) };
@@ -140,7 +140,7 @@ export function removeServices(deploy: Deploy, wanted: ReadonlySet<string>): voi
   }
 }
 
-/** The services outside of the stack. */
+/** Returns the specifications of all services outside the stack. */
 export function specsOutside(state: State, stack: string): readonly ServiceSpec[] {
   return [...state.service.values()]
     .filter((service) => service.stack !== stack)

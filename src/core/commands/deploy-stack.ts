@@ -1,6 +1,6 @@
-// Computes the changes of a deployment: networks and volumes first, then services in the order of the file, then removals. Settings that
-// mean the same as before change nothing. Each step has a description and, unless unchanged, an event. A dry run returns the same steps.
-// Pure.
+// Computes the changes of a stack deployment: networks and volumes first, then services in file order, then removals.
+// Equivalent settings cause no change. Each step has a description and, if it changes something, an event. A dry run
+// returns the same steps. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { StackSpec } from "../model/service-spec.ts";
@@ -29,7 +29,10 @@ export type DeployResult = {
   readonly warnings: readonly string[];
 };
 
-/** Changes the stack to match `wanted`. `secrets`: the values that came with it. Throws `invalid_input` with all errors, `conflict`, `already_exists`, `not_yet`, `not_supported`. */
+/**
+ * Changes the stack to match `desired`. `secrets` are the secret values sent with it. Throws `invalid_input` with all
+ * errors, `conflict`, `already_exists`, `not_yet` or `not_supported`.
+ */
 export function deployStack(wanted: StackSpec, secrets: readonly GivenSecret[] = []): Command<DeployResult> {
   return (state, context) => {
     const known = withKnownFolders(state, wanted, context.hash);
@@ -61,7 +64,7 @@ export function deployStack(wanted: StackSpec, secrets: readonly GivenSecret[] =
   };
 }
 
-/** Removes a stack's services and networks, and with `volumes` its volumes and their data on every node. */
+/** Removes a stack's services and networks. With `volumes`, also removes its volumes and their data on every node. */
 export function removeStack(input: { readonly name: string; readonly volumes: boolean }): Command<DeployResult> {
   return (state, context) => {
     const deploy: Deploy = {

@@ -1,4 +1,4 @@
-// Creates and updates the volumes of a stack in a deployment, and removes them with the stack. Pure.
+// Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
@@ -59,7 +59,10 @@ export function deployVolume(deploy: Deploy, spec: VolumeSpec): void {
   note(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
 }
 
-/** Throws `conflict` if the file would change settings that another stack's file sets. A file that only repeats the owner's gets a warning. */
+/**
+ * Throws `conflict` if the deployment would change volume settings that another stack manages. Repeating the owning
+ * stack's settings only causes a warning.
+ */
 function checkManager({ state, stack, warnings }: Deploy, existing: Volume, spec: VolumeSpec): void {
   const manager = managerOf(state, existing);
   if (manager === undefined || manager === stack || ownerOf(existing) === stack) return;
@@ -78,7 +81,7 @@ function checkManager({ state, stack, warnings }: Deploy, existing: Volume, spec
     );
 }
 
-/** Returns warnings about data that is kept. */
+/** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
 export function removeStackVolume(deploy: Deploy, volume: Volume): readonly string[] {
   const user = [...deploy.state.service.values()].find(
     (service) => service.stack !== deploy.stack && mounts(deploy.state, service, volume),

@@ -1,4 +1,4 @@
-// What a user should know of a deployment that is accepted. Pure.
+// Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
 import { declaredName, volumesWithData } from "../facts/replica-volumes.ts";
 import type { StackSpec } from "../model/service-spec.ts";
@@ -7,7 +7,7 @@ import { placementWarnings } from "./placement-warnings.ts";
 import { keptDataNote } from "./replica-volumes.ts";
 import { sharedVolumeWarning } from "./shared-volumes.ts";
 
-/** `state`: before the deployment. */
+/** `state` is the state before the deployment. */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
   const left = volumesWithData(state).filter(

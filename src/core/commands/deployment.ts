@@ -1,4 +1,5 @@
-// A deployment while it is computed: its inputs, and the steps and events that it has collected. Pure.
+// Defines the context of a deployment that is being computed: its inputs, and the steps and events collected so far.
+// Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { PublishedPort } from "../model/published-port.ts";
@@ -29,7 +30,7 @@ export function taken(noun: string, name: string, owner: string | undefined): Da
   });
 }
 
-/** An external volume or network can belong to anybody, others must belong to this stack. */
+/** An external volume or network may belong to any stack. All others must belong to this one. */
 export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
   return !spec.external && existing.stack !== spec.stack;
 }
@@ -38,7 +39,7 @@ export function byName(a: { readonly name: string }, b: { readonly name: string 
   return a.name < b.name ? -1 : 1;
 }
 
-/** A step on a volume or network, with its event. */
+/** Adds a step for a volume or network, together with its event. */
 export function note(
   deploy: Deploy,
   kind: "create" | "update" | "remove",

@@ -1,5 +1,5 @@
-// Describes the difference between two specifications: "image web:v1 → web:v2, replicas 2 → 3". Values of environment variables are left
-// out, because they may be secret. Pure.
+// Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Values of
+// environment variables are omitted, because they may be secret. Pure.
 
 import { spanOf } from "../facts/rollouts.ts";
 import { BUNDLE_FOLDER } from "../model/function.ts";
@@ -10,12 +10,15 @@ import type { Mount } from "../model/mounts.ts";
 import type { PortSpec, ServiceMode, ServiceSpec } from "../model/service-spec.ts";
 import type { UpdateStrategy } from "../model/update-policy.ts";
 
-/** The number of differences that are listed; others are only counted. */
+/** The number of differences that are listed. Further ones are only counted. */
 const SHOWN = 8;
-/** Values longer than this are not shown. */
+/** Longer values are truncated. */
 const MAX_VALUE = 60;
 
-/** Names for settings in messages; others are shown by their path. The first match counts, so longer paths come first. */
+/**
+ * Custom descriptions of settings, matched by exact path. An empty description, or no entry, falls back to comparing
+ * field by field.
+ */
 const NAMED: readonly { readonly path: string; readonly tell: (before: unknown, after: unknown) => string }[] = [
   { path: "template.container.image", tell: (before, after) => `image ${show(before)} → ${show(after)}` },
   { path: "template.container.env", tell: (before, after) => `environment ${keys(before, after)}` },
@@ -44,14 +47,14 @@ const NAMED: readonly { readonly path: string; readonly tell: (before: unknown, 
   { path: "labels", tell: (before, after) => `labels ${keys(before, after)}` },
 ];
 
-/** The differences, in a fixed order; empty when there is none. `mode` is left out: see `describeMode`. */
+/** Returns the differences in a fixed order. Ignores `mode`: see `describeMode`. */
 export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
   const { mode: _before, ...left } = before;
   const { mode: _after, ...right } = after;
   return differences("", left, right);
 }
 
-/** "replicas 2 → 3", or undefined when the modes are the same. */
+/** Returns text like "replicas 2 → 3", or undefined if the modes are equal. */
 export function describeMode(before: ServiceMode, after: ServiceMode): string | undefined {
   if (isSame(before, after)) return undefined;
   if (before.kind === "replicated" && after.kind === "replicated")
@@ -61,13 +64,13 @@ export function describeMode(before: ServiceMode, after: ServiceMode): string | 
     : `mode ${before.kind} → ${after.kind}`;
 }
 
-/** "a job", "a job of 100 tasks, 4 at once". */
+/** Returns text like "a job" or "a job of 100 tasks, 4 at once". */
 function renderJob({ completions, concurrency }: Extract<ServiceMode, { kind: "replicated-job" }>): string {
   const atOnce = concurrency === 0 || concurrency === completions ? "" : `, ${concurrency} at once`;
   return completions === 1 ? "a job" : `a job of ${completions} tasks${atOnce}`;
 }
 
-/** "2 replicas", "one task on every node". */
+/** Returns text like "2 replicas" or "one task on every node". */
 export function renderMode(mode: ServiceMode): string {
   switch (mode.kind) {
     case "replicated":
@@ -81,7 +84,7 @@ export function renderMode(mode: ServiceMode): string {
   }
 }
 
-/** One line of several differences. */
+/** Joins several differences into one line. */
 export function joinDifferences(differing: readonly string[]): string {
   const shown = differing.slice(0, SHOWN).join(", ");
   return differing.length > SHOWN ? `${shown} and ${differing.length - SHOWN} more` : shown;
@@ -97,7 +100,7 @@ function differences(path: string, before: unknown, after: unknown): readonly st
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
 
-/** The image first, then by name. */
+/** Sorts the path to the image first, and the other fields by name. */
 function byImportance(a: string, b: string): number {
   const first = ["template", "container", "image"];
   return Number(first.includes(b)) - Number(first.includes(a)) || (a < b ? -1 : 1);
@@ -117,7 +120,7 @@ function show(value: unknown): string {
   return text.length > MAX_VALUE ? `${text.slice(0, MAX_VALUE)}…` : text;
 }
 
-/** "+A -B ~C": added, removed, changed. */
+/** Returns text like "+A -B ~C" for added, removed and changed keys. */
 function keys(before: unknown, after: unknown): string {
   const left = isObject(before) ? before : {};
   const right = isObject(after) ? after : {};
@@ -127,7 +130,7 @@ function keys(before: unknown, after: unknown): string {
   return `${shown.join(" ")}${changed.length > SHOWN ? ` and ${changed.length - SHOWN} more` : ""}`;
 }
 
-/** "config nginx.conf changed, mounts +/data -/cache". */
+/** Returns text like "config nginx.conf changed, mounts +/data -/cache". */
 function mounts(before: unknown, after: unknown): string {
   const left = mountsByTarget(before);
   const right = mountsByTarget(after);
@@ -153,7 +156,7 @@ function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {
   return new Map(list.map((mount) => [mount.target, mount]));
 }
 
-/** "canary of 20 %, weight 10, held for 5 min". */
+/** Returns text like "canary of 20 %, weight 10, waits 5 min". */
 function strategy(value: unknown): string {
   if (value === undefined) return "rolling";
   const { holdMs, ...rest } = value as UpdateStrategy;
@@ -164,7 +167,7 @@ function strategy(value: unknown): string {
   return `${rest.kind} of ${share}, weight ${weight}, ${held}`;
 }
 
-/** "ingress +shop.example.com/ ~api.example.com/", and whether clients may notice: the proxies reload for routes with options. */
+/** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */
 function ingress(before: unknown, after: unknown): string {
   const [left, right] = [routesByKey(before), routesByKey(after)];
   const changed = [...new Set([...left.keys(), ...right.keys()])]
@@ -184,7 +187,7 @@ export function renderRoutes(routes: readonly IngressSpec[]): readonly string[] 
   return [`ingress ${routes.map(({ host, path }) => `${host}${path}`).join(" ")}${reloadNote(routes)}`];
 }
 
-/** The warning of a deployment whose routes reload the proxies; empty if none does. */
+/** Returns a note if any of these routes needs a reload of the ingress proxies, otherwise an empty string. */
 function reloadNote(routes: readonly IngressSpec[]): string {
   return routes.some(needsReload) ? " (applied when the ingress proxies reload, within a minute)" : "";
 }

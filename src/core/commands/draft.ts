@@ -1,11 +1,11 @@
-// Collects the changes of a command. Each change of a desired record checks the index that the command saw, and increments it. Each run of
-// a command has its own. Pure.
+// Collects the changes and events of one run of a command. Each change to an indexed record increments its index, with
+// the precondition that the index is still the one the command read (optimistic locking). Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Change, EventDraft, RecordKinds } from "../model/records.ts";
 import type { CommandOutcome, RecordGuard } from "./command.ts";
 
-/** Kinds of records with an index. */
+/** The kinds of records that have an index (a version counter). */
 export type IndexedKind =
   | "service"
   | "node"
@@ -37,13 +37,12 @@ export class Draft {
     return record;
   }
 
-  /** Deletes a record. */
   remove<Kind extends IndexedKind>(kind: Kind, before: RecordKinds[Kind]): void {
     this.#guards.push({ kind, id: before.id, index: before.index });
     this.#changes.push({ op: "delete", kind, id: before.id });
   }
 
-  /** Changes a record that has no index. */
+  /** Adds a change to a record that has no index. */
   change(change: Change): void {
     this.#changes.push(change);
   }
@@ -57,10 +56,10 @@ export class Draft {
   }
 }
 
-/** The index that the caller expects, or `*` for any existing record. */
+/** The index that the caller expects, or "any" (`*`) for any existing record. */
 export type IfMatch = number | "any";
 
-/** Throws `out_of_sequence` if the record has another index or does not exist any more. */
+/** Throws `out_of_sequence` if the record has a different index or no longer exists. */
 export function checkIndex(
   what: string,
   record: { readonly index: number } | undefined,

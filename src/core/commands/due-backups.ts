@@ -1,5 +1,5 @@
-// Which backups are due, and what can be done for one now. A run and the next time of its schedule are saved in one transaction. Of several
-// missed times only the newest counts. Pure.
+// Starts scheduled volume backups when they are due, and decides whether a run can proceed now. A run and the
+// schedule's next time are saved in one transaction. Of several missed times, only the newest causes a run. Pure.
 
 import { transferOf } from "../facts/volume-transfers.ts";
 import { type BackupRepository, parseRepository } from "../model/backup-repository.ts";
@@ -12,9 +12,9 @@ import type { CommandOutcome } from "./command.ts";
 import { Draft } from "./draft.ts";
 import { backupOf, forReading, repositoryOf, volumeEvent } from "./volume-backups.ts";
 
-/** A scheduled run that waits for so long is told. */
+/** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
-/** A time that is further ahead than the schedule's next one comes from a clock that was wrong. */
+/** A stored due time that is this much later than the schedule's next time was computed with a wrong clock. */
 const SET_BACK_MS = 86_400_000;
 
 export type DueInput = {
@@ -24,7 +24,10 @@ export type DueInput = {
   readonly newId: IdSource;
 };
 
-/** When something is due next; 0 for a schedule that was not looked at yet. A time that has passed waits for the run under way. */
+/**
+ * Returns the next due time, or 0 if a schedule has not been evaluated yet. Times in the past are ignored, because they
+ * wait for the active run.
+ */
 export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
   let nextMs = Infinity;
   for (const { id, backup, perReplica } of volume.values()) {
@@ -37,14 +40,14 @@ export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): numbe
   return nextMs;
 }
 
-/** Starts what is due, tells what is overdue, and forgets the backups of removed volumes. */
+/** Starts due runs, reports overdue ones, and deletes the backup records of removed volumes. */
 export function startDueBackups(input: DueInput): (state: State) => CommandOutcome<void> {
   return (state) => {
     const draft = new Draft();
     for (const id of state.volumeBackup.keys())
       if (!state.volume.has(id)) draft.change({ op: "delete", kind: "volumeBackup", id });
     for (const volume of state.volume.values()) {
-      // its replicas have the data
+      // Skip the template of per-replica volumes: the individual volumes hold the data.
       if (volume.perReplica === true) continue;
       const before = backupOf(state, volume.id);
       const next = withOverdue(input, state, withDue(input, volume, before));
@@ -63,7 +66,7 @@ export function startDueBackups(input: DueInput): (state: State) => CommandOutco
   };
 }
 
-/** The same record when nothing has changed. */
+/** Advances the due times and starts a due run. Returns the same record if nothing has changed. */
 function withDue({ nowMs, nextTick, newId }: DueInput, { backup }: Volume, before: VolumeBackup): VolumeBackup {
   const wanted = { backup: backup?.schedule, verify: backup?.verify };
   let record = before;
@@ -71,7 +74,7 @@ function withDue({ nowMs, nextTick, newId }: DueInput, { backup }: Volume, befor
     const due = record.due?.[kind];
     const next = nextDue(wanted[kind], due, nowMs, nextTick);
     if (next === due) continue;
-    // a run under way goes on, and what has become due meanwhile comes after it
+    // An active run continues, and a run that has become due meanwhile starts after it.
     const isDue = due !== undefined && due.schedule === next?.schedule && (due.atMs ?? Infinity) <= nowMs;
     if (isDue && record.run !== undefined) continue;
     const { [kind]: _before, ...others } = record.due ?? {};
@@ -84,7 +87,7 @@ function withDue({ nowMs, nextTick, newId }: DueInput, { backup }: Volume, befor
   return record;
 }
 
-/** The same object while its time has not come. A new schedule counts from now. */
+/** Returns the same object until its time is reached. A new schedule starts from now. */
 function nextDue(
   schedule: JobSchedule | undefined,
   before: Due | undefined,
@@ -109,18 +112,18 @@ function withOverdue({ worldOf, nowMs }: DueInput, state: State, record: VolumeB
   return { ...record, run: { ...run, isOverdue: true } };
 }
 
-/** What can be done for a run now. */
+/** The next action for a backup run: proceed, wait or fail. */
 export type BackupStage =
   | {
       readonly kind: "go";
       readonly volume: Volume;
       readonly node: Node;
       readonly repository: BackupRepository;
-      /** Of a repository on a node. */
+      /** Set if the repository is on a node. */
       readonly repositoryNode?: Node;
     }
   | { readonly kind: "wait"; readonly why: string }
-  /** It cannot be done, however long one waits. */
+  /** The run is impossible, and waiting would not help. */
   | { readonly kind: "fail"; readonly why: string };
 
 export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun): BackupStage {
@@ -133,7 +136,7 @@ export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun
   return backupPlace(world, record, only, run.kind === "backup" ? "write" : "read");
 }
 
-/** Whether a node can reach the backups of a volume now. */
+/** Decides whether a node can access a volume's backup repository now. */
 export function backupPlace(
   { state, presence }: World,
   record: VolumeBackup,
@@ -158,7 +161,7 @@ export function backupPlace(
   return { kind: "go", volume, node, repository, repositoryNode };
 }
 
-/** A node to read the backups of a volume with: the one that has its data, else any that answers. */
+/** Chooses a connected node for reading a volume's backups, preferably the one that has its data. */
 export function readerOf({ state, presence }: World, id: VolumeBackup["id"]): Node | undefined {
   const { nodeIds = [] } = state.volumePin.get(id) ?? {};
   const ready = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");

@@ -1,4 +1,4 @@
-// A validation error in a specification, and the error that lists all of them. Pure.
+// Defines validation errors for specifications, and combines them into one DavitError. Pure.
 
 import { DavitError, type ErrorCode, type ErrorDetail } from "../model/errors.ts";
 

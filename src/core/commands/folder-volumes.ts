@@ -1,5 +1,5 @@
-// Volumes for folders next to the Compose file. The first deployment creates them and saves which volume belongs to which folder. So later
-// deployments from any machine use the same data. Pure.
+// Maps bind-mounted folders next to the Compose file to volumes. The first deployment creates the volumes and stores
+// which one belongs to which folder, so later deployments from any machine use the same data. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { freeName } from "../model/folder-volume.ts";
@@ -9,7 +9,7 @@ import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.t
 import type { State } from "../model/world.ts";
 import { mountedConfigs } from "../work/work-of.ts";
 
-/** Assigns a volume to each folder: the known one, or a new one with a free name. */
+/** Assigns each folder its existing volume, or a new volume with an unused name. */
 export function withKnownFolders(state: State, spec: StackSpec, hash: (text: string) => string): StackSpec {
   const own = [...state.volume.values()].filter(({ stack, folder }) => stack === spec.name && folder !== undefined);
   const declared = spec.volumes.filter(({ folder }) => folder === undefined);
@@ -32,7 +32,10 @@ export function withKnownFolders(state: State, spec: StackSpec, hash: (text: str
   return { ...spec, volumes, services, ...withoutOldFiles(spec, volumes) };
 }
 
-/** The volume as it was declared before a folder of the user's machine counted as one: then the node that it is on has such a folder too. */
+/**
+ * Returns the existing volume if it was deployed before a `device` path could mean a folder on the user's machine. Its
+ * node then has such a folder too, so the volume is kept as it is.
+ */
 function olderDevice(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
   const older = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
   if (older === undefined || older.folder !== undefined || older.driverOpts["device"]?.startsWith("/") !== true)
@@ -41,7 +44,7 @@ function olderDevice(state: State, { name, stack }: VolumeSpec): VolumeSpec | un
   return spec;
 }
 
-/** The initial files are not needed for a volume that exists already. */
+/** Drops the initial files of volumes that already exist. */
 function withoutOldFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
   const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
   const used = mountedConfigs(spec.services.map(({ template }) => template));
@@ -50,7 +53,7 @@ function withoutOldFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<
   return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !old.has(id)) };
 }
 
-/** A declared volume must not have the name of a folder's volume. */
+/** Throws because a declared volume has the same name as this folder volume. Does nothing if `volume` is undefined. */
 function refuseFolderOf(volume: Volume | undefined): void {
   if (volume === undefined) return;
   const { name, folder, stack } = volume;

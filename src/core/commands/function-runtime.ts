@@ -1,5 +1,6 @@
-// Replaces the tasks of functions after an upgrade has brought a new runtime. A task gets the runtime of its node when it starts, so this waits
-// until all nodes have the same one. The cluster's record changes in the same commit: it happens once, whenever the coordinator is killed. Pure.
+// Restarts functions after an upgrade has installed a new function runtime. A task uses its node's runtime when it
+// starts, so the restart waits until all nodes have the same one. The cluster record is updated in the same commit, so
+// the restart happens exactly once, even if the coordinator is killed. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { isSame } from "../model/canonical.ts";
@@ -26,7 +27,7 @@ export function followRuntime(state: State, nowMs: number): CommandOutcome<void>
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   for (const service of state.service.values()) {
     if (!isRunningFunction(state, service)) continue;
-    // a restart would continue an update that failed or that somebody has stopped
+    // A restart would resume an update that has failed or that a user has paused.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
       draft.event(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
       continue;
@@ -43,7 +44,7 @@ export function followRuntime(state: State, nowMs: number): CommandOutcome<void>
   return draft.finish(undefined);
 }
 
-/** Jobs and sleeping functions get the runtime with their next task. */
+/** Jobs and functions that are scaled to zero get the new runtime with their next task. */
 function isRunningFunction(state: State, service: Service): boolean {
   const { container } = currentVersion(state, service).spec.template;
   return isFunction(container) && !isJobMode(service.mode) && wantedReplicas(service) !== 0;

@@ -1,12 +1,14 @@
-// Conditional changes (If-Match): they apply only if nobody changed the same object since the caller read it. Records have their own index;
-// a stack has one number for all its records. Pure.
+// Implements conditional changes (If-Match), which apply only if the object is unchanged since the caller read it. Each
+// record has its own index. A stack's index is a hash over all its records. Pure.
 
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandContext } from "./command.ts";
 import { checkIndex, type IfMatch } from "./draft.ts";
 
-/** Makes a command fail with `out_of_sequence` if `find` returns another index than the caller saw, or nothing. */
+/**
+ * Makes a command fail with `out_of_sequence` if `find` returns no record, or one whose index differs from `ifMatch`.
+ */
 export function ifUnchanged<Result>(
   what: string,
   ifMatch: IfMatch | undefined,
@@ -19,7 +21,7 @@ export function ifUnchanged<Result>(
   };
 }
 
-/** A conditional command for a whole stack. Its result contains the new index of the stack. */
+/** Makes a command conditional on the index of a whole stack, and adds the stack's new index to its result. */
 export function onStack<Result extends object>(
   name: string,
   ifMatch: IfMatch | undefined,
@@ -33,12 +35,12 @@ export function onStack<Result extends object>(
 }
 
 const KINDS = ["service", "network", "volume"] as const;
-/** 48 bits: a whole number of at most 15 digits, as If-Match takes it. */
+/** 12 hex digits are 48 bits, which fit the 15 decimal digits that If-Match accepts. */
 const INDEX_DIGITS = 12;
 
 /**
- * A number that differs whenever a service, network or volume of the stack does; undefined if the stack has no service. `changes`: as it will be
- * after them.
+ * Returns a number that changes whenever a service, network or volume of the stack changes, or undefined if the stack
+ * has no service. With `changes`, returns the number as it will be after them.
  */
 export function stackIndex(
   state: State,

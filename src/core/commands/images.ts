@@ -1,4 +1,5 @@
-// Commands for images that the cluster stores: add one, remove one, find the one that a name means, and let go of those that nothing needs. Pure.
+// Defines the commands for images that the cluster stores: add, remove, resolve a name, and garbage-collect unused
+// images. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { isImageName } from "../model/image-name.ts";
@@ -18,16 +19,19 @@ import type { Command, CommandOutcome } from "./command.ts";
 import { Draft } from "./draft.ts";
 import { invalid, refuse } from "./fault.ts";
 
-/** Time to deploy what was pushed, or to deploy a removed stack again. */
+/**
+ * How long an unused image is kept while it has its name. This leaves time to deploy a pushed image, or to redeploy a
+ * removed stack.
+ */
 export const KEEP_CURRENT_MS = 24 * 3_600_000;
-/** Time for a deployment whose image lost its name to a push at the same moment. */
+/** How long an unused image is kept after a newer push took its name. A concurrent deployment may still need it. */
 export const KEEP_REPLACED_MS = 10 * 60_000;
-/** Engines take 255 characters, with davit's own prefix. */
+/** Container engines accept 255 characters, including davit's own prefix. */
 const MAX_NAME_CHARS = 200;
 
 type Named = { readonly name: string; readonly stack?: string | undefined };
 
-/** The name under which an image is stored. Throws `invalid_input`. */
+/** Validates and normalises the name under which an image is stored. Throws `invalid_input`. */
 export function pushedName(text: string): string {
   if (isImageName(text) && !text.includes("@") && text.length <= MAX_NAME_CHARS) return normalName(text);
   throw new DavitError("invalid_input", `cannot call an image '${text.slice(0, MAX_NAME_CHARS)}'`, {
@@ -35,7 +39,7 @@ export function pushedName(text: string): string {
   });
 }
 
-/** Records an image whose blobs are stored. From now on its name means this one. */
+/** Records an image whose blobs are already stored. Its name now refers to this image. */
 export function addImage({ name: given, stack }: Named, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs }) => {
     const name = pushedName(given);
@@ -61,7 +65,10 @@ export function addImage({ name: given, stack }: Named, content: ImageContent): 
   };
 }
 
-/** Takes a name away, and removes its images. Those that kept versions need stay, and are the result. Throws `not_found`. */
+/**
+ * Removes a name and its images. Images that a stored service version still needs are kept and returned. Throws
+ * `not_found`.
+ */
 export function removeImage(named: Named): Command<readonly StoredImage[]> {
   return (state) => {
     const images = imagesNamed(state, named);
@@ -83,7 +90,7 @@ export function removeImage(named: Named): Command<readonly StoredImage[]> {
   };
 }
 
-/** Notes since when images are unused, and removes those that have been for long enough. */
+/** Records when images become unused, and deletes those that have been unused for long enough. */
 export function collectImages(state: State, nowMs: number): CommandOutcome<void> {
   const users = imageUsers(state);
   const draft = new Draft();
@@ -100,11 +107,11 @@ export function collectImages(state: State, nowMs: number): CommandOutcome<void>
   return draft.finish(undefined);
 }
 
-/** By reference, the names of the services that have it in a kept version. */
+/** Maps each image reference to the names of the services that use it in a stored version. */
 export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string>> {
   const users = new Map<string, Set<string>>();
   for (const { serviceId, spec } of state.serviceVersion.values()) {
-    // the versions of a removed service stay until its last container is gone, but start no task
+    // A removed service's versions remain until its last container is gone, but they start no new tasks.
     if (!state.service.has(serviceId)) continue;
     const { image } = spec.template.container;
     if (isClusterImage(image)) users.set(image, (users.get(image) ?? new Set<string>()).add(spec.name));
@@ -112,12 +119,18 @@ export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string
   return users;
 }
 
-/** What nodes may keep. After a restore, services can have images of which only nodes know. */
+/**
+ * Returns the image references that nodes should keep. After a restore, services may use images that exist only on
+ * nodes.
+ */
 export function keptReferences(state: State): ReadonlySet<string> {
   return new Set([...[...state.image.values()].map(({ reference }) => reference), ...imageUsers(state).keys()]);
 }
 
-/** Puts the reference of a stored image in place of its name. Throws `invalid_input` for an image that can only be the cluster's, and is not there. */
+/**
+ * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
+ * a cluster image that does not exist.
+ */
 export function withStoredImage(state: State, what: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
   const name = normalName(container.image);
@@ -134,7 +147,7 @@ export function withStoredImage(state: State, what: string, spec: ServiceSpec): 
   return spec;
 }
 
-/** Without a stack: those of all stacks. */
+/** Returns the images with this name. Without `stack`, searches all stacks. */
 function imagesNamed(state: State, { name, stack }: Named): readonly StoredImage[] {
   const wanted = normalName(name);
   return [...state.image.values()].filter(

@@ -1,4 +1,5 @@
-// Commands for jobs: run now, suspend, resume. They save the request, and the control loop creates the runs. Pure.
+// Defines the commands for jobs: run now, suspend and resume. They only save the request, and the scheduler creates the
+// runs. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Service } from "../model/records.ts";
@@ -10,7 +11,7 @@ import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
-/** Finds a job by name, id or prefix. Throws `not_found`, or `conflict` for a service that is not a job. */
+/** Finds a job by name, ID or ID prefix. Throws `not_found`, or `conflict` for a service that is not a job. */
 export function resolveJob(state: State, ref: string): Service {
   const service = resolveService(state, ref, "job");
   if (isJobMode(service.mode)) return service;

@@ -1,5 +1,5 @@
-// Finds settings that earlier releases accepted and this one rejects. Nodes get the specification without them, and the coordinator logs
-// them at its start. Pure.
+// Finds stored settings that earlier releases accepted but this one rejects. Nodes receive the specification without
+// them, and the coordinator logs them at start-up. Pure.
 
 import { ERROR_PAGE_STATUSES } from "../model/ingress.ts";
 import { hostIpProblem } from "../model/published-port.ts";
@@ -8,7 +8,7 @@ import { specOf } from "./versions.ts";
 
 export type LeftOut = { readonly service: string; readonly reason: string };
 
-/** Published ports and error pages that no node gets, by service. */
+/** Lists the invalid published ports and error pages of all services. */
 export function leftOut(state: State): readonly LeftOut[] {
   return [...state.service.values()].flatMap((service) => {
     const { template, ingress = [] } = specOf(state, service);

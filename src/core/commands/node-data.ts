@@ -1,5 +1,5 @@
-// Keeps track of volume data when a node is removed and when its host joins again. Data belongs to the host, not to the node's ID. So a
-// removed node stays on record while a volume has data there, and its host is recognised when it returns. Pure.
+// Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
+// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { CLEANUP_MS, type RemovedNode } from "../model/left-on-hosts.ts";
@@ -8,15 +8,15 @@ import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { deletionWithout, putDeletion } from "./volume-deletions.ts";
 
-/** How a node was removed. */
+/** The result of cleaning a node's host during its removal. */
 export type Removal = {
-  /** False: the host was unreachable, so the agent and its containers may still run. */
+  /** False if the host was unreachable, so the agent and its containers may still run. */
   readonly isCleaned: boolean;
-  /** Names of volumes whose data there was deleted. */
+  /** The names of the volumes whose data was deleted from the host. */
   readonly deleted: ReadonlySet<string>;
 };
 
-/** Volumes whose data is only on this node, by name. Without it their services wait. */
+/** Returns the volumes whose data is only on this node, sorted by name. Their services cannot run without it. */
 export function dataOnlyOn(state: State, id: NodeId): readonly Volume[] {
   return [...state.volume.values()]
     .filter((volume) => {
@@ -26,16 +26,22 @@ export function dataOnlyOn(state: State, id: NodeId): readonly Volume[] {
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** A node that a volume was only meant for has no data of it. That of an external one, or one that a user chose, may have been there before. */
+/**
+ * A node that a volume was pinned to but never created on has no data. An external volume, or one whose node a user
+ * chose, may have existed there already.
+ */
 function isOnlyOn(state: State, volume: Volume, { nodeIds, madeOn = [], isRenewed }: VolumePin, id: NodeId): boolean {
   if (!nodeIds.includes(id) || !(madeOn.includes(id) || volume.external || isRenewed === true)) return false;
   return !nodeIds.some((other) => other !== id && state.node.has(other));
 }
 
-/** The changes of pins, and the record of the removed node if there is a reason to keep one. */
+/**
+ * Returns the changes to volume pins and pending deletions for a node's removal, plus a record of the removed node if
+ * one is still needed.
+ */
 export function leaveData(state: State, node: Node, removal: Removal, nowMs: number): readonly Change[] {
   const pins = [...state.volumePin.values()].flatMap((pin) => pinWithout(state, pin, node.id, removal.deleted));
-  // data that is only assumed there is dropped with the node
+  // Drop pending deletions on this node, unless the data is known to exist there.
   const deletions = [...state.volumeDeletion.values()].flatMap((one) =>
     deletionWithout(one, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(one.id)),
   );
@@ -64,7 +70,7 @@ function pinWithout(state: State, pin: VolumePin, id: NodeId, deleted: ReadonlyS
   ];
 }
 
-/** Saves where a volume's data is, or deletes the record if there is none. */
+/** Returns a change that saves a volume pin, or deletes it if it lists no node. */
 export function putPin({ id, nodeIds, madeOn = [], old = [], isRenewed }: VolumePin): PinChange {
   if (nodeIds.length + old.length === 0) return { op: "delete", kind: "volumePin", id };
   const record: VolumePin = {
@@ -81,25 +87,26 @@ function idsOf({ nodeIds, madeOn = [], old = [] }: VolumePin): ReadonlySet<NodeI
   return new Set([...nodeIds, ...madeOn, ...old]);
 }
 
-/** Whether a removed node still has to be known: its host is to be cleaned, or has data that a volume refers to. */
+/** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
 export function isNeeded(state: Pick<State, "volumePin" | "volumeDeletion">, { id, cleanup }: RemovedNode): boolean {
   if (cleanup !== undefined) return true;
   if ([...state.volumePin.values()].some((pin) => idsOf(pin).has(id))) return true;
   return [...state.volumeDeletion.values()].some(({ copies }) => copies.some(({ nodeId }) => nodeId === id));
 }
 
-/** How a joining host is recognised. */
+/** The properties by which a joining host is recognised. */
 export type HostTraits = {
   readonly hostKey: string;
   readonly address: SshAddress;
-  /** The node that davit's own files on the host say it was. */
+  /** The previous node ID, according to davit's own files on the host. */
   readonly formerId?: string;
 };
 
 /**
- * The removed node that a host was. Files that davit left there say it for certain. A host key alone does not: machines made from one image
- * may share it, so then the address must be the same too. At a known address with another key the host was installed anew: whether it still has
- * data is seen by its volumes.
+ * Finds the removed node that a joining host used to be. Files that davit left on the host are conclusive. A host key
+ * alone is not, because machines cloned from one image may share it. In that case the address must match too. A known
+ * address with a different key means that the host was reinstalled, and its volumes then show whether it still has
+ * data.
  */
 export function formerNode(state: State, { hostKey, address, formerId }: HostTraits): RemovedNode | undefined {
   const known = state.removedNode.get(formerId ?? "");
@@ -113,7 +120,7 @@ export function formerNode(state: State, { hostKey, address, formerId }: HostTra
   return isShared ? atAddress : (alike[0] ?? atAddress);
 }
 
-/** Names of volumes that a joining host may have the data of. */
+/** Returns the names of the volumes whose data a joining host may have. */
 export function awaitedVolumes(state: State): readonly string[] {
   const isRemoved = (id: NodeId): boolean => state.removedNode.has(id);
   const pinned = [...state.volume.values()].filter(({ id }) => {
@@ -128,13 +135,16 @@ export function awaitedVolumes(state: State): readonly string[] {
 
 export type Returned = {
   readonly changes: readonly Change[];
-  /** Names of volumes whose data is on the host. */
+  /** The names of the volumes whose data is on the host. */
   readonly found: readonly string[];
-  /** Names of volumes that wait for data which the host does not have any more. */
+  /** The names of the volumes that wait for data that the host no longer has. */
   readonly missing: readonly string[];
 };
 
-/** Ties what was on a removed node to the node that its host is now. `volumes`: whether the host has them, for each that it was asked for. */
+/**
+ * Reassigns a removed node's volume data to the new node of the same host. `volumes` states for each queried volume
+ * whether the host still has it.
+ */
 export function returnData(
   state: State,
   removed: RemovedNode,
@@ -167,7 +177,7 @@ export function returnData(
     if (deletion.copies.some(({ nodeId }) => nodeId === removed.id))
       changes.push(...putDeletion({ ...deletion, copies }));
   }
-  // the join has cleaned the host
+  // The join has cleaned the host.
   const { cleanup: _cleanup, ...rest } = removed;
   const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
   changes.push(
@@ -178,7 +188,7 @@ export function returnData(
   return { changes, found: found.sort(), missing: missing.sort() };
 }
 
-/** What refers to removed nodes, once these changes are made. */
+/** Returns the volume pins and pending deletions as they will be after these changes. */
 function stateAfter(
   { volumePin, volumeDeletion }: State,
   changes: readonly Change[],

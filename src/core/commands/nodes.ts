@@ -1,5 +1,5 @@
-// Commands for nodes: change settings, confirm a node as dead, remove it. A node that was confirmed dead gets tasks again only after it is
-// activated, because its tasks were replaced elsewhere. Pure.
+// Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
+// dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -15,16 +15,16 @@ import { isSame } from "../model/canonical.ts";
 import { merged } from "./services.ts";
 import { deletionWithout } from "./volume-deletions.ts";
 
-/** A name is used in task names and on command lines. */
+/** Node names appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
-/** Label keys as the engine and placement constraints take them. */
+/** The label keys that the engine and placement constraints accept. */
 const LABEL_KEY = /^[a-zA-Z0-9][a-zA-Z0-9_./-]{0,127}$/;
 const MAX_LABEL_VALUE = 1_024;
-/** Names of generic resources: `gpu`, `NVIDIA-GPU`. */
+/** The IDs and kinds of generic resources. A kind is a name such as `gpu` or `NVIDIA-GPU`. */
 const GENERIC_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
 const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 
-/** Changes name, availability, labels or address; availability `active` also takes back `confirm-dead`. */
+/** Changes a node's name, availability, labels or address. Availability `active` also undoes `confirm-dead`. */
 export function updateNode(input: {
   readonly ref: string;
   readonly patch: NodePatch;
@@ -37,7 +37,7 @@ export function updateNode(input: {
     checkPatch(node, patch, [...state.node.values()]);
     const { confirmedDeadAtMs, index: _index, drainUntilMs, generic: _generic, meshEndpoint, ...rest } = node;
     const untilMs = patch.drainDeadlineMs === undefined ? undefined : nowMs + patch.drainDeadlineMs;
-    // a new availability also resets the drain's deadline
+    // A new availability also resets the drain deadline.
     const drainsUntilMs = patch.availability === undefined ? drainUntilMs : untilMs;
     const generic = genericAfter(node, patch);
     const isStillDead = confirmedDeadAtMs !== undefined && patch.availability !== "active";
@@ -68,7 +68,10 @@ function endpointAfter(
   return meshEndpoint === undefined || meshEndpoint === null ? {} : { meshEndpoint };
 }
 
-/** Confirms that a node will not come back: its tasks are replaced at once, even if their data is there. Throws `conflict` for a connected node. */
+/**
+ * Confirms that a node will not return, so that its tasks are replaced immediately. Throws `conflict` for a connected
+ * node.
+ */
 export function confirmDead(input: { readonly ref: string; readonly isInContact: boolean }): Command<Node> {
   return (state, { nowMs }) => {
     const node = resolveRef("node", state.node.values(), input.ref);
@@ -85,7 +88,7 @@ export function confirmDead(input: { readonly ref: string; readonly isInContact:
   };
 }
 
-/** Removes a node. Its tasks are replaced elsewhere, but those whose data stays on its host wait for it. */
+/** Removes a node. Its tasks are replaced elsewhere, except those that wait for data that remains on its host. */
 export function removeNode(
   id: NodeId,
   removal: Removal = { isCleaned: true, deleted: new Set() },
@@ -105,8 +108,8 @@ export function removeNode(
 }
 
 /**
- * Gives up the host of a removed node: its owner cleans it, or it is gone. Data of removed volumes is not deleted there any more; other volumes
- * still wait for theirs.
+ * Stops trying to clean the host of a removed node, because its owner cleans it or it no longer exists. Pending
+ * deletions of volume data on it are dropped. Other volumes still wait for their data.
  */
 export function abandonRemovedNode(ref: string): Command<RemovedNode> {
   return (state) => {
@@ -126,7 +129,7 @@ export function abandonRemovedNode(ref: string): Command<RemovedNode> {
   };
 }
 
-/** The generic resources that a user set for the node; undefined if none are set. */
+/** Returns the node's user-defined generic resources after the patch, or undefined if there are none. */
 function genericAfter({ generic }: Node, patch: NodePatch): Node["generic"] {
   const next: Record<string, number | readonly string[]> = { ...generic };
   for (const [kind, amount] of Object.entries(patch.generic ?? {})) {

@@ -1,5 +1,5 @@
-// Warns about placement rules that no current node meets. Such a node may be added later, or the rule is mistyped, so the deployment
-// continues. Pure.
+// Warns about placement rules that no current node satisfies. The rule may be a typo, but a matching node may also be
+// added later, so the deployment continues. Pure.
 
 import { nearest } from "../model/nearest.ts";
 import type { Node } from "../model/records.ts";
@@ -8,7 +8,7 @@ import type { State } from "../model/world.ts";
 import { attributeOf, meets, renderConstraint, runsPlatform } from "../place/constraint.ts";
 import { genericOf } from "../place/node-usage.ts";
 
-/** Returns a few warnings for each service; none while there are no nodes. */
+/** Returns the warnings for all services, or none while the cluster has no nodes. */
 export function placementWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
   const nodes = [...state.node.values()];
   if (nodes.length === 0) return [];
@@ -47,7 +47,7 @@ function labelName(attribute: string): string {
   return attribute.replace(/^node\.labels\./, "label ").replace(/^engine\.labels\./, "engine label ");
 }
 
-/** The nearest label, or the nearest value of a label or name that nodes have. */
+/** Suggests the closest value that nodes have for the attribute, or the closest label if no node has the attribute. */
 function hintFor(state: State, nodes: readonly Node[], { attribute, value }: Constraint): string {
   const values = nodes.flatMap((node) => attributeOf(node, state.nodeStatus.get(node.id), attribute) ?? []);
   if (values.length === 0) return near(nodes, attribute);

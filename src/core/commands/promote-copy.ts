@@ -1,5 +1,6 @@
-// Starts services from the second copy of their volumes when the node with the data is lost: because a user says so, or by itself if the copy is
-// recent enough. The data on the lost node stays there as an old copy, and is never used again by itself. Pure.
+// Promotes a volume replica when the node with the primary data is lost, so that services start from the replica. This
+// happens on request, or automatically if the replica is recent enough. The data on the lost node remains as stale data
+// and is never reused automatically. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import { spanOf } from "../facts/rollouts.ts";
@@ -16,10 +17,13 @@ import { resolveWithData } from "./replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
 import { stopElsewhere } from "./volumes.ts";
 
-/** A host that only starts anew is back by then, and with it all of the data. */
+/** A host that is only rebooting returns within this time, with all of its data. */
 const PATIENCE_MS = 300_000;
 
-/** Throws `conflict` if there is no copy, or the data itself is there; `unavailable` if the node with the copy does not answer. */
+/**
+ * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary node is connected,
+ * and `unavailable` if the replica cannot be used now.
+ */
 export function promoteCopy(ref: string, worldOf: (state: State) => World): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = resolveWithData(state, ref, "promote the copy of");
@@ -48,7 +52,10 @@ function whyNotNow(world: World, { nodeId, volumeIds, arrivedAtMs }: VolumeCopy,
   return whyNotThere(world, nowMs, volumeIds, nodeId);
 }
 
-/** Promotes the copy if its users allowed that, its volume's node is lost for long enough, and little enough is missing. */
+/**
+ * Promotes the replica if automatic promotion is enabled, the primary node has been lost for long enough, and the
+ * replica's lag is within the limit.
+ */
 export function promoteByItself(
   id: VolumeCopy["id"],
   worldOf: (state: State) => World,

@@ -1,6 +1,7 @@
-// Which port each service of a stack is published on: unique over the cluster, since every node answers on it, before whatever listens there. A
-// single port is what the file says; of a range the service gets the first that is free, and keeps it as long as it is in its range. What
-// another service has, or anything on any host listens on, is refused by name. Pure.
+// Assigns the published ports of a stack's services. A port must be unique in the cluster, because every node serves it
+// and takes precedence over local programs. A single port is used as given. From a range, the service gets the first
+// free port and keeps it while it stays in the range. If another service or a program on any host uses a port, the
+// error names that owner. Pure.
 
 import { firstFreePort, type PortPlace } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";
@@ -11,10 +12,13 @@ import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { placeOf } from "../place/node-usage.ts";
 
-/** A port that is taken. `node`: the host on which a program listens on it. */
+/** A port that is in use. `by` describes its owner, and `node` is the host on which a program listens on it. */
 type Taken = PortPlace & { readonly by: string; readonly node?: string; readonly wayOut?: string };
 
-/** By the services' full names. Throws `conflict` when a port is another service's or something listens on it, or a range has none left. */
+/**
+ * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
+ * port, or if a range has no free port.
+ */
 export function publishedPorts(
   state: State,
   stack: string,
@@ -25,13 +29,14 @@ export function publishedPorts(
   const listeners = listenersOf(state);
   const known = new Map(services.map((service) => [service.name, service.ports ?? []]));
   const given = new Map<string, PublishedPort[]>();
-  // single ports first: no range of the same stack may take what another service must have
+  // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
   for (const isFirst of [true, false]) {
     for (const { name, template } of specs) {
       for (const spec of template.ports) {
         if (spec.mode !== "ingress" || isSingle(spec) !== isFirst) continue;
         const kept = (known.get(name) ?? []).filter((port) => isPublishedBy(port, spec)).map((port) => port.published);
-        // what it has, it keeps: connections are led to it already
+        // A service keeps its current port even if a program listens on it, because connections are already routed to
+        // the service.
         const inTheWay = [...taken, ...listeners.filter(({ published }) => !kept.includes(published))];
         const port = firstFreePort(spec, inTheWay, kept);
         if ("owners" in port) throw refusal(name, spec, port.owners);
@@ -57,7 +62,7 @@ function othersPorts(state: State, stack: string): readonly Taken[] {
   return [...others.flatMap(({ name, ports = [] }) => ports.map((port) => ofService(port, name))), ...ofTasks];
 }
 
-/** Of the mode that binds them on the task's node; of a range each task finds one that nobody has. */
+/** Returns the stack's fixed host-mode ports. Ranges are skipped, because each task picks a free port from them. */
 function ownHostPorts(specs: readonly ServiceSpec[]): readonly Taken[] {
   return specs.flatMap(({ name, template }) =>
     template.ports
@@ -67,7 +72,10 @@ function ownHostPorts(specs: readonly ServiceSpec[]): readonly Taken[] {
   );
 }
 
-/** What listens on the hosts where published ports are to be led elsewhere. */
+/**
+ * Returns the ports that programs on the hosts listen on, plus the mesh port. A published port would divert their
+ * connections.
+ */
 function listenersOf({ cluster: clusters, node, nodeStatus }: State): readonly Taken[] {
   const [cluster] = clusters.values();
   const pool = cluster === undefined ? undefined : parseCidr(cluster.addressPool);
@@ -89,12 +97,15 @@ function listenersOf({ cluster: clusters, node, nodeStatus }: State): readonly T
   return [mesh, ...ofNodes];
 }
 
-/** What listens inside the pool is davit's: published ports answer on the hosts' own addresses. */
+/**
+ * A listener inside the address pool belongs to davit. It causes no conflict, because published ports use the hosts'
+ * own addresses.
+ */
 function isOurs({ address }: Listener, pool: Cidr | undefined): boolean {
   return address !== undefined && pool !== undefined && contains(pool, address);
 }
 
-/** `owners`: who has the last port that was tried. */
+/** `owners` are the users of the last port that was tried. */
 function refusal(name: string, spec: PortSpec, owners: readonly Taken[]): DavitError {
   const { from, to } = spec.published;
   const what = isSingle(spec) ? `port ${from}/${spec.protocol} is` : `all ports ${from}–${to}/${spec.protocol} are`;

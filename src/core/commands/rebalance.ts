@@ -1,4 +1,5 @@
-// Starts a rebalance: saves the moves with their services, and the control loop makes them one after the other. Pure.
+// Starts a rebalance by saving the planned task moves on their services. The scheduler then performs them one after the
+// other. Pure.
 
 import type { MoveView, RebalanceView } from "../../contract/tasks.ts";
 import { DavitError } from "../model/errors.ts";
@@ -15,8 +16,8 @@ import { serviceEvent } from "./services.ts";
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;
 
 /**
- * Saves the moves. `seen`: the moves that the user confirmed; absent: the current ones. Pending moves of an earlier rebalance are replaced.
- * Throws `out_of_sequence` if a confirmed move does not apply any more.
+ * Saves the moves, replacing pending moves of an earlier rebalance. `confirmedMoves` are the moves that the user
+ * approved. Without them, the current plan is used. Throws `out_of_sequence` if a confirmed move no longer applies.
  */
 export function rebalance(input: {
   readonly worldOf: (state: State) => World;
@@ -37,8 +38,8 @@ export function rebalance(input: {
 }
 
 /**
- * Spreads one service whose tasks all run on one node. `why`: for the event. Returns whether anything moves, because its tasks may have
- * moved already.
+ * Spreads out one service whose tasks all run on one node. `reason` appears in the event. The result is false if
+ * nothing moves, for example because the tasks have already moved.
  */
 export function spreadOut(world: World, nowMs: number, id: ServiceId, why: string): CommandOutcome<boolean> {
   const { state } = world;

@@ -1,4 +1,5 @@
-// Commands for registry logins. The password arrives encrypted: its plain text is never in the state, an event or the audit log. Pure.
+// Defines the commands for registry logins. The password arrives encrypted, so its plain text never appears in the
+// state, an event or the audit log. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
@@ -6,10 +7,13 @@ import { registryKey } from "../model/registry-key.ts";
 import type { Command } from "./command.ts";
 import { Draft } from "./draft.ts";
 
-/** A host as it stands in image names, with an optional port. */
+/** A registry host as it appears in image names, with an optional port. */
 const HOST = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,252}(:\d{1,5})?$/;
 
-/** The host as image names are looked up by: without scheme and path, Docker Hub under one name. Throws `invalid_input`. */
+/**
+ * Normalises a registry host for lookups: removes the scheme and path, and maps Docker Hub's aliases to one name.
+ * Throws `invalid_input`.
+ */
 export function registryHost(text: string): string {
   const host = text.replace(/^https?:\/\//, "").split("/")[0] ?? "";
   if (!HOST.test(host))

@@ -1,5 +1,6 @@
-// What users ask of volumes that each replica has of its own: what a specification may say of them, which one a command means, and what becomes
-// of their data when there are fewer replicas. Pure.
+// Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Validates
+// their settings, resolves which volume a command refers to, and reports the data that remains after scaling down.
+// Pure.
 
 import { replicasOf } from "../facts/replica-volumes.ts";
 import { DavitError } from "../model/errors.ts";
@@ -42,7 +43,7 @@ function mountFaults({ name, mode, template }: ServiceSpec, each: ReadonlySet<st
   });
 }
 
-/** Throws `conflict` if a volume has a name that the replicas' own volumes need. */
+/** Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. */
 export function checkReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
   const of = /^(.*)\.\d+$/.exec(name)?.[1];
   if ([...state.volume.values()].some((volume) => volume.name === of && volume.perReplica === true))
@@ -59,7 +60,10 @@ export function checkReplicaNames(state: State, { name, perReplica }: VolumeSpec
     });
 }
 
-/** A volume that has data of its own. Throws `conflict` for one that stands only for those of its replicas. `verb`: "export". */
+/**
+ * Resolves a volume that holds data. Throws `conflict` for a declared volume that is only the template of per-replica
+ * volumes. `verb` starts the error message, for example "export".
+ */
 export function resolveWithData(state: State, ref: string, verb: string): Volume {
   const volume = resolveRef("volume", state.volume.values(), ref);
   if (volume.perReplica !== true) return volume;
@@ -69,7 +73,7 @@ export function resolveWithData(state: State, ref: string, verb: string): Volume
   });
 }
 
-/** A note on data of replicas that a service does not have any more; undefined if there is none. */
+/** Returns a note about volumes whose replicas no longer exist after scaling down, or undefined if there are none. */
 export function keptDataNote(
   { name, mode, template }: ServiceSpec,
   volumes: Iterable<Pick<Volume, "name">>,

@@ -1,5 +1,5 @@
-// Finds a record by what a user types: a name, an ID, or a unique prefix of an ID. Names take precedence. Prefixes of names do not count,
-// so that a mistyped name does not match another record. Pure.
+// Finds a record by name, ID or unique ID prefix. A name takes precedence over a prefix. Name prefixes never match, so
+// that a mistyped name cannot select another record. Pure.
 
 import { taskName } from "../facts/tasks.ts";
 import { DavitError } from "../model/errors.ts";
@@ -7,16 +7,22 @@ import { nearest } from "../model/nearest.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
-/** A shorter prefix counts as a mistyped name: with four characters, one in 1.7 million matches a wrong record. */
+/**
+ * A shorter prefix is treated as a mistyped name. Four characters match a wrong record with a chance of one in 1.7
+ * million.
+ */
 const MIN_PREFIX = 4;
-/** The number of matches that are shown for an ambiguous prefix. */
+/** The maximum number of matches that are listed for an ambiguous prefix. */
 const SHOWN_CANDIDATES = 8;
-/** If more stacks have a service of this name, nobody can say which one was meant. */
+/** If more stacks than this have a service of that name, they are not all suggested. */
 const MAX_MEANT = 3;
 
 type Named = { readonly id: string; readonly name: string };
 
-/** Finds one record. Throws `not_found`, or `ambiguous` with the matches. `noun`: "service", "node". */
+/**
+ * Finds exactly one record. Throws `not_found`, or `ambiguous` with the matches. `noun` names the record kind in
+ * messages, for example "service".
+ */
 export function resolveRef<Found extends Named>(noun: string, records: Iterable<Found>, ref: string): Found {
   const byPrefix: Found[] = [];
   const byName: Found[] = [];
@@ -40,7 +46,7 @@ export function resolveRef<Found extends Named>(noun: string, records: Iterable<
   return first;
 }
 
-/** Names that end with a name of a Compose file, such as shop_db for db, otherwise the nearest one. */
+/** Suggests the full names for a short Compose name (shop_db for db), or else the closest name. */
 function meantBy(ref: string, names: readonly string[]): readonly string[] {
   const full = names.filter((name) => name.endsWith(`_${ref}`));
   if (full.length > 0 && full.length <= MAX_MEANT) return full.toSorted();
@@ -48,7 +54,7 @@ function meantBy(ref: string, names: readonly string[]): readonly string[] {
   return near === undefined ? [] : [near];
 }
 
-/** The command that lists records of a kind. */
+/** Returns the CLI command that lists records of a kind. */
 function listingOf(noun: string): string {
   if (noun === "task") return "davit ps --all";
   if (noun === "removed node") return "davit node ls";
@@ -68,12 +74,15 @@ function ambiguous(noun: string, ref: string, candidates: readonly Named[]): Dav
   );
 }
 
-/** A service by `<stack>_<service>`, id or beginning of the id. `noun`: what the caller looks for. */
+/** Finds a service by `<stack>_<service>`, ID or ID prefix. `noun` is used in error messages. */
 export function resolveService(state: State, ref: string, noun: "service" | "job" = "service"): Service {
   return resolveRef(noun, state.service.values(), ref);
 }
 
-/** A task by id, beginning of its id, or name (`shop_web.2`): of several with one name the newest that is to run, else the newest. */
+/**
+ * Finds a task by ID, ID prefix or name (`shop_web.2`). If several have that name, prefers the newest that should be
+ * running, then the newest.
+ */
 export function resolveTask(state: State, ref: string): Task {
   const exact = state.task.get(ref);
   if (exact !== undefined) return exact;

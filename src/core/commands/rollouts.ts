@@ -1,5 +1,5 @@
-// Commands for a service's rollout: pause, resume, cancel, promote. They save the request, and the control loop carries it out. A request
-// that does not apply fails with the reason. Pure.
+// Defines the commands for a service's rollout: pause, resume, abort and promote. They save the request, and the
+// scheduler executes it. A request that does not apply fails with the reason. Pure.
 
 import { isPaused, isUnderWay, phaseOf, versionBefore } from "../facts/rollouts.ts";
 import { DavitError } from "../model/errors.ts";
@@ -35,7 +35,10 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Cancels a rollout: the service returns to the previous version. Throws `conflict` if there is nothing to cancel. */
+/**
+ * Aborts a rollout, so that the service returns to the previous version. Throws `conflict` if there is nothing to
+ * abort.
+ */
 export function abortRollout(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { service, rollout } = find(state, "abort", input);
@@ -58,7 +61,10 @@ export function abortRollout(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Promotes a canary or blue-green update, or stops keeping the old tasks. Throws `conflict` if nothing waits for this. */
+/**
+ * Promotes a canary or blue-green update, or removes the old tasks after the switch. Throws `conflict` if the rollout
+ * is not waiting for a promotion.
+ */
 export function promoteRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const { service, rollout } = find(state, "promote", input);
@@ -141,7 +147,7 @@ function goOnOrBack({ name }: Service): string {
   return `davit rollout resume ${name} continues it, davit rollout abort ${name} returns to the previous version`;
 }
 
-/** The displayed name of a state. */
+/** Formats a rollout's state for messages. */
 function told({ state }: Rollout): string {
   return state.replaceAll("_", " ");
 }

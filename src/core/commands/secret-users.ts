@@ -1,28 +1,30 @@
-// Finds the services and the backups of volumes that need a secret, and the stack that owns it. Pure.
+// Finds the services and volume backups that use a secret, and the stack that owns it. Pure.
 
 import type { Service, Volume } from "../model/records.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
 import { specOf } from "./versions.ts";
 
-/** The services that have a secret now. */
+/** Returns the services whose current version uses the secret. */
 export function servicesWith(state: State, name: string): readonly Service[] {
   return [...state.service.values()]
     .filter((service) => secretUses(specOf(state, service).template.container).some(({ secret }) => secret === name))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** The stack that owns a secret. Undefined for a shared secret, and for one that its stack has left to other users. */
+/**
+ * Returns the stack that owns a secret. Returns undefined if the secret is shared, or if its stack no longer uses it.
+ */
 export function ownerOfSecret(state: State, { name, stack }: Secret): string | undefined {
   return servicesWith(state, name).some((service) => service.stack === stack) ? stack : undefined;
 }
 
-/** Whether backups of a volume can be read with this secret alone. */
+/** True if the volume's backups are encrypted with this secret, so they cannot be read without it. */
 export function isEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
   return state.volumeBackup.get(id)?.used?.password === secret;
 }
 
-/** The volumes whose backups need a secret. */
+/** Returns the volumes whose backups need the secret. */
 export function volumesWith(state: State, secret: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => {
     const { password, secretEnv = {}, sshKey } = volume.backup ?? {};

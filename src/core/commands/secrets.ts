@@ -1,4 +1,5 @@
-// Commands for secrets that stacks share. A changed value makes a new version of every service that has it. Pure.
+// Defines the commands for secrets that are shared between stacks. Changing a value creates a new version of every
+// service that uses it. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Secret } from "../model/secret.ts";
@@ -13,7 +14,9 @@ import { applySpec, restartDependents, serviceEvent } from "./services.ts";
 import { secretNamed, storeSecret, valuesNow, withValues } from "./stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
-/** Creates a shared secret. With `replace` it changes the value of one that exists, and updates the services that have it. */
+/**
+ * Creates a shared secret. With `replace`, changes the value of an existing one and updates the services that use it.
+ */
 export function putSecret(given: GivenSecret, replace: boolean): Command<Secret> {
   return (state, context) => {
     const { name } = given;
@@ -61,7 +64,7 @@ function updateServices(state: State, given: GivenSecret, context: CommandContex
   restartDependents(state, draft, changed, context);
 }
 
-/** Removes a secret. Throws `in_use` while a service has it. */
+/** Removes a secret. Throws `in_use` while a service or a volume's backups use it. */
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
     const secret = resolveRef("secret", state.secret.values(), ref);

@@ -1,4 +1,4 @@
-// Assigns virtual addresses to new services: the next free one after the last assigned address. Pure.
+// Allocates virtual addresses for new services. Each gets the next free address after the last one allocated. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
@@ -8,17 +8,20 @@ import { nextServiceAddress, parseCidr } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 import type { Draft } from "./draft.ts";
 
-/** Whether a service needs a virtual address. Jobs get no connections, and the host's network has no virtual addresses. */
+/**
+ * True if a service needs a virtual address. Jobs, services outside davit's network and services with endpoint mode
+ * dnsrr have none.
+ */
 export function hasAddress({ mode, template, reach }: ServiceSpec): boolean {
   return !isJobMode(mode) && template.container.networkMode === undefined && reach?.endpointMode !== "dnsrr";
 }
 
-/** Keeps the address of a removed service reserved until no node routes to it. */
+/** Releases a service's address. It stays reserved until no node routes to it any more. */
 export function giveBack(draft: Draft, { address }: Service): void {
   if (address !== undefined) draft.change({ op: "put", kind: "freedAddress", record: { id: address } });
 }
 
-/** Returns the next free address at each call. Throws `conflict` if there is none left. */
+/** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
 export function serviceAddresses(state: State): () => string {
   const [cluster] = state.cluster.values();
   const services = [...state.service.values()].filter(({ address }) => address !== undefined);

@@ -1,4 +1,5 @@
-// Commands for one service: scale, update, roll back, remove. Each increments the service's index once, or changes nothing. Pure.
+// Defines the commands for a single service: scale, update, restart, roll back and remove. Each increments the
+// service's index once, or changes nothing. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { isFunction } from "../model/function.ts";
@@ -19,7 +20,7 @@ import { giveBack } from "./service-address.ts";
 import { tryAgain } from "./try-again.ts";
 import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 
-/** `ifMatch`: the index that the caller expects, if any. */
+/** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
 
 /** Sets the number of replicas. Throws `conflict` for a service that is not replicated. */
@@ -58,7 +59,10 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
   };
 }
 
-/** Changes parts of the specification. Without a difference and without `force` nothing happens, unless the last update failed. */
+/**
+ * Applies a patch to the specification. If nothing differs and `force` is not set, it only retries a failed update, if
+ * there is one.
+ */
 export function updateService(input: ServiceRef & { readonly patch: ServicePatch }): Command<Service> {
   return (state, context) => {
     const service = find(state, "update", input);
@@ -94,7 +98,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
   };
 }
 
-/** Replaces every task by a new one of the same version, within the update policy. Throws `conflict` for a job. */
+/** Replaces every task with a new one of the same version, following the update policy. Throws `conflict` for a job. */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { nowMs } = context;
@@ -117,7 +121,7 @@ export function restartService(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Rolls a service back to an earlier version, by default the previous one. The number of replicas stays. */
+/** Rolls a service back to an earlier version, by default the previous one. The number of replicas is kept. */
 export function rollbackService(input: ServiceRef & { readonly to?: number | undefined }): Command<Service> {
   return (state, context) => {
     const service = find(state, "roll back", input);
@@ -150,7 +154,7 @@ export function rollbackService(input: ServiceRef & { readonly to?: number | und
   };
 }
 
-/** The service after a rollback by a user. `isAbort`: its rollout was under way. */
+/** Switches the service to version `to` at a user's request. `isAbort` is true if this aborts a running rollout. */
 export function goBack(
   state: State,
   service: Service,
@@ -174,7 +178,7 @@ export function goBack(
   return draft.finish(next);
 }
 
-/** The service without what belongs to its last change only. */
+/** Returns the service without the fields that apply only to its last change. */
 export function withoutLastChange({
   asked: _asked,
   isAutoRollback: _isAuto,
@@ -184,7 +188,7 @@ export function withoutLastChange({
   return awake(rest);
 }
 
-/** Removes a service. The control loop stops its tasks afterwards. */
+/** Removes a service. The scheduler stops its tasks afterwards. */
 export function removeService(input: ServiceRef): Command<Service> {
   return (state) => {
     const service = find(state, "remove", input);
@@ -202,7 +206,7 @@ function find(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service
   return service;
 }
 
-/** Restarts services that depend on changed ones with `restart: true`. */
+/** Restarts the services that depend on the changed ones with `restart: true`. */
 export function restartDependents(
   state: State,
   draft: Draft,
@@ -233,7 +237,7 @@ export function restartDependents(
   }
 }
 
-/** Applies a specification to a service. It becomes a new version only if its meaning changed. */
+/** Applies a specification to a service. A new version is created only if `change.isNew` is set. */
 export function applySpec(
   state: State,
   draft: Draft,
@@ -243,7 +247,7 @@ export function applySpec(
   context: Parameters<Command<Service>>[1],
 ): Service {
   const begins = change.isNew || change.force ? { isRollback: false, changeReason: change.reason } : {};
-  // requests for the previous rollout do not apply to this one
+  // Requests for the previous rollout do not apply to a new one.
   const next: Unindexed<"service"> = {
     ...(change.isNew || change.force ? withoutLastChange(service) : awake(service)),
     mode: spec.mode,
@@ -259,7 +263,7 @@ export function applySpec(
   return draft.replace("service", service, { ...next, ...begins, ...force, ...version });
 }
 
-/** An event about a service: "service shop_web updated: image web:v1 → web:v2". */
+/** Creates an event with a message like "service shop_web updated: image web:v1 → web:v2". */
 export function serviceEvent(
   type: string,
   service: { readonly id: string; readonly name: string },
@@ -277,7 +281,7 @@ export function serviceEvent(
   };
 }
 
-/** Throws `conflict` if a service can never run because a global service excludes it on every node. */
+/** Throws `conflict` if the service shares a published port with another one, and one of them runs on every node. */
 export function checkPorts(spec: ServiceSpec, others: readonly ServiceSpec[]): void {
   for (const other of others) {
     const conflict = certainPortConflict(spec, other);
@@ -321,7 +325,7 @@ function patched(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
   };
 }
 
-/** A map with entries put and, where the value is null, removed. */
+/** Applies a patch to a map. A null value removes the key. */
 export function merged(
   base: Readonly<Record<string, string>>,
   patch: Readonly<Record<string, string | null>> | undefined,

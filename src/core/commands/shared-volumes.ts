@@ -1,8 +1,9 @@
-// Warns if several tasks of one service write to the same volume. Some programs support that, most databases would lose data. Pure.
+// Warns if several tasks of one service write to the same volume. Some programs support that, but most databases would
+// lose data. Pure.
 
 import type { ServiceMode, ServiceSpec } from "../model/service-spec.ts";
 
-/** The warning; undefined if at most one task at a time writes to each volume. */
+/** Returns the warning, or undefined if at most one task at a time writes to each volume. */
 export function sharedVolumeWarning({ name, mode, template }: ServiceSpec): string | undefined {
   const tasks = tasksAtOnce(mode);
   if (tasks < 2) return undefined;
@@ -14,7 +15,7 @@ export function sharedVolumeWarning({ name, mode, template }: ServiceSpec): stri
   return `${name}: ${tasks} tasks share volume ${volumes}, which can damage a database: set replicas: 1 unless the program supports shared files`;
 }
 
-/** A global service has a separate volume on each node. */
+/** A global service counts as one task, because it has a separate volume on each node. */
 function tasksAtOnce(mode: ServiceMode): number {
   if (mode.kind === "replicated") return mode.replicas;
   return mode.kind === "replicated-job" ? Math.min(mode.concurrency, mode.completions) : 1;

@@ -1,5 +1,5 @@
-// The secrets of a stack at a deployment. Each service gets the ids of the values that its secrets have now, so that a changed value makes a new
-// version of it. Secrets that the file no longer has are removed. Pure.
+// Updates a stack's secrets during a deployment. Each service specification stores the IDs of its secrets' current
+// values, so a changed value creates a new version. Secrets that are no longer in the Compose file are removed. Pure.
 
 import type { DeployStepView } from "../../contract/stacks.ts";
 import { isSame } from "../model/canonical.ts";
@@ -14,7 +14,7 @@ import type { Draft, Unindexed } from "./draft.ts";
 import { refuse } from "./fault.ts";
 import { isEncryptedWith, servicesWith, volumesWith } from "./secret-users.ts";
 
-/** Writes the ids of present values into the services. Throws for secrets that are not there, or cannot be used so. */
+/** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
 export function withSecrets(
   state: State,
   stack: string,
@@ -32,14 +32,14 @@ export function withSecrets(
   return services.map((service) => withValues(service, valueOf));
 }
 
-/** The values that secrets have now, by name. `given`: those that are about to change. */
+/** Returns a lookup of secret values by name. `incoming` values override the stored ones. */
 export function valuesNow(state: State, given: readonly GivenSecret[]): (secret: string) => SecretValue | undefined {
   const values = new Map([...state.secret.values()].map(({ name, value }) => [name, state.secretValue.get(value)]));
   for (const { name, value } of given) values.set(name, value);
   return (secret) => values.get(secret);
 }
 
-/** The service with the ids of these values. */
+/** Returns the service with the IDs of these secret values filled in. */
 export function withValues(service: ServiceSpec, valueOf: (secret: string) => SecretValue | undefined): ServiceSpec {
   const { template } = service;
   const { container } = template;
@@ -55,7 +55,10 @@ export function withValues(service: ServiceSpec, valueOf: (secret: string) => Se
   return { ...service, template: { ...template, container: next } };
 }
 
-/** Stores the stack's own secrets, and removes those that it no longer has, unless something else needs them. */
+/**
+ * Stores the stack's own secrets, and removes those that it no longer uses, unless another service or a backup needs
+ * them.
+ */
 export function changeSecrets(
   deploy: Deploy,
   services: readonly ServiceSpec[],
@@ -87,7 +90,7 @@ export function changeSecrets(
   }
 }
 
-/** Creates a secret, or gives it another value. `stack`: undefined for one that stacks share. */
+/** Creates or updates a secret. `stack` is undefined for a shared secret. */
 export function storeSecret(
   state: State,
   { name, labels, value }: GivenSecret,
@@ -124,7 +127,7 @@ export function secretNamed(state: State, name: string): Secret | undefined {
   return undefined;
 }
 
-/** A step with its event. */
+/** Adds the event for a change to a secret, and returns the matching deployment step. */
 function told(
   draft: Draft,
   kind: "create" | "update" | "remove",

@@ -1,5 +1,5 @@
-// Commands for user tokens. Each use of a token looks up its record by `jti`. The token itself is signed after the commit and not stored.
-// Pure.
+// Defines the commands for user tokens. Only a record is stored, which is looked up by `jti` each time the token is
+// used. The token itself is signed after the commit and never stored. Pure.
 
 import type { TokenRequest } from "../../contract/access.ts";
 import { DavitError } from "../model/errors.ts";
@@ -9,17 +9,17 @@ import { type Command, unchanged } from "./command.ts";
 import { Draft } from "./draft.ts";
 import { resolveRef } from "./resolve.ts";
 
-/** Every token expires; this is the default. */
+/** The default lifetime. Every token expires. */
 export const DEFAULT_LIFE_S = 90 * 86_400;
 export const MAX_LIFE_S = 10 * 366 * 86_400;
-/** Expired and revoked tokens are listed for this long. The next new token deletes older ones. */
+/** Expired and revoked tokens stay listed for this long. Older ones are deleted when the next token is created. */
 const KEPT_ENDED_MS = 30 * 86_400_000;
-/** Tokens are for people and pipelines, not for each call. */
+/** Tokens are meant for people and pipelines, not for single requests. */
 const MAX_TOKENS = 1_000;
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9 ._@-]{0,62}$/;
 
-/** Adds a token's record. Throws `invalid_input`, `already_exists`, `too_many`. */
+/** Creates a token's record. Throws `invalid_input`, `already_exists` or `too_many`. */
 export function createToken(request: TokenRequest): Command<UserToken> {
   return (state, { nowMs, newId }) => {
     const what = `cannot create token '${request.name}'`;
@@ -64,7 +64,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
   };
 }
 
-/** Revokes a token: its next use fails. */
+/** Revokes a token, so that its next use fails. */
 export function revokeToken(ref: string): Command<UserToken> {
   return (state, { nowMs }) => {
     const token = resolveToken(state, ref, nowMs);
@@ -76,7 +76,9 @@ export function revokeToken(ref: string): Command<UserToken> {
   };
 }
 
-/** Names can be reused after a token has ended: this finds the valid one. */
+/**
+ * Finds a token by name or ID. Prefers the active one, because the name of an expired or revoked token can be reused.
+ */
 export function resolveToken(state: State, ref: string, nowMs: number): UserToken {
   const tokens = [...state.userToken.values()];
   const isActive = (token: UserToken): boolean => token.revokedAtMs === undefined && token.expiresAtMs > nowMs;

@@ -1,5 +1,5 @@
-// Deploying the same again after a failed update lets it go on, without its earlier failures: its cause may be gone, such as an image that is
-// there now. Pure.
+// Resumes a failed update when the same specification is deployed again, and ignores its earlier failures. Their cause
+// may have been fixed, for example by pushing a missing image. Pure.
 
 import { isHalted } from "../facts/rollouts.ts";
 import type { Service } from "../model/records.ts";
@@ -7,7 +7,10 @@ import type { State } from "../model/world.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
 import type { Draft } from "./draft.ts";
 
-/** Resumes a failed rollout to the service's version, and returns the service with its failure; undefined if there is none. */
+/**
+ * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
+ * undefined if there is nothing to retry.
+ */
 export function tryAgain(
   state: State,
   draft: Draft,
@@ -28,7 +31,10 @@ export function tryAgain(
   return { next, failure: rollout.message };
 }
 
-/** The step of a deployment for a service that should be as it is. */
+/**
+ * Returns the deployment step for a service whose specification is unchanged, and retries its failed update if there is
+ * one.
+ */
 export function keepService(state: State, draft: Draft, service: Service, nowMs: number): DeployStepView {
   const subject = { kind: "service", name: service.name } as const;
   const again = tryAgain(state, draft, service, nowMs);

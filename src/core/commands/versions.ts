@@ -1,4 +1,4 @@
-// The kept versions of a service: lists them, adds the next one, and deletes old ones. Pure.
+// Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
 import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
@@ -9,26 +9,24 @@ import { type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
 import type { Draft } from "./draft.ts";
 
-/** The kept versions of a service, oldest first. */
+/** Returns the stored versions of a service, oldest first. */
 export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {
   const kept: ServiceVersion[] = [];
   for (const version of state.serviceVersion.values()) if (version.serviceId === serviceId) kept.push(version);
   return kept.sort((a, b) => a.version - b.version);
 }
 
-/** The current version of a service. */
 export function currentVersion(state: State, service: Service): ServiceVersion {
   const version = state.serviceVersion.get(versionKey(service.id, service.version));
   invariant(version !== undefined, `service ${service.name} has no version ${service.version}`);
   return version;
 }
 
-/** The current specification of a service, with its current mode. */
+/** Returns the specification of the service's current version, with its current mode. */
 export function specOf(state: State, service: Service): ServiceSpec {
   return { ...currentVersion(state, service).spec, mode: service.mode };
 }
 
-/** Creates the record of a version. */
 export function versionRecord(
   serviceId: Service["id"],
   version: number,
@@ -65,7 +63,10 @@ export function addVersion(
   return record;
 }
 
-/** The versions beyond the history limit. Versions with tasks, and the target of a rollback, are kept. */
+/**
+ * Returns the IDs of the versions beyond the history limit. Versions that have tasks or could be a rollback target are
+ * kept.
+ */
 function superfluous(state: State, service: Service, kept: readonly ServiceVersion[]): readonly string[] {
   const excess = kept.length + 1 - KEPT_VERSIONS;
   if (excess <= 0) return [];

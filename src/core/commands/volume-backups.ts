@@ -1,5 +1,5 @@
-// What users ask for around backups of volumes, and how each run ends. A run is a record, so that it survives the coordinator's end;
-// src/coordinator/nodes/volume-backups.ts does the work. Pure.
+// Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
+// result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
 import { parseRepository, REPOSITORY_FORMS } from "../model/backup-repository.ts";
 import { DavitError } from "../model/errors.ts";
@@ -13,18 +13,21 @@ import { resolveRef } from "./resolve.ts";
 import { dataPlace, importPlace, importVolume } from "./volume-transfers.ts";
 import { forgetData } from "./volumes.ts";
 
-/** A run that failed so often is given up until somebody asks again, or its schedule does. */
+/** A run is abandoned after this many failures, until a user or its schedule requests a new one. */
 const MAX_FAILURES = 3;
 
 type Asking = { readonly ref: string; readonly worldOf: (state: State) => World };
 
 export type BackUpInput = Asking & {
-  /** Where it goes, if the Compose file does not say so. Absent: where it went last. */
+  /** The repository, if the Compose file sets none. Defaults to the one used last. */
   readonly repository?: string | undefined;
   readonly node?: string | undefined;
 };
 
-/** Asks for a backup. Throws `conflict` when it is not clear what to copy, or where to; `unavailable` when the node does not answer. */
+/**
+ * Requests a backup. Throws `conflict` if the source node or the repository is ambiguous or unknown, and `unavailable`
+ * if the node is disconnected.
+ */
 export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUpInput): Command<Volume> {
   return (state, context) => {
     const { volume, node } = dataPlace(state, { ref, node: nodeRef, worldOf }, "back up");
@@ -51,7 +54,7 @@ export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUp
   };
 }
 
-/** Asks for a trial restore of the newest backup. */
+/** Requests a test restore of the newest backup. */
 export function verifyBackup({ ref, worldOf }: Asking): Command<Volume> {
   return (state, context) => {
     const { volume, node } = dataPlace(state, { ref, worldOf }, "try a restore of");
@@ -65,14 +68,14 @@ export function verifyBackup({ ref, worldOf }: Asking): Command<Volume> {
 }
 
 export type RestoreInput = Asking & {
-  /** Id of a backup, or "latest". */
+  /** A snapshot ID, or "latest". */
   readonly snapshot: string;
-  /** Absent: the node that has the volume. Another one has it from then on. */
+  /** Defaults to the node that has the volume. Naming another node moves the volume there. */
   readonly node?: string | undefined;
   readonly isInContact: (id: NodeId) => boolean;
 };
 
-/** Asks for a restore. Throws `in_use` while a task uses the volume on a node that it is to leave. */
+/** Requests a restore. Throws `in_use` if the volume would move away from a node on which a task still uses it. */
 export function restoreVolume(input: RestoreInput): Command<Volume> {
   return (state, context) => {
     const { ref, snapshot, node: nodeRef, worldOf } = input;
@@ -101,7 +104,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
   };
 }
 
-/** The state once the volume's data anywhere else is an old copy. */
+/** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */
 function givenUp(
   state: State,
   { id }: Volume,
@@ -117,10 +120,10 @@ function givenUp(
   return { state: next, changes, events };
 }
 
-/** What matters more takes the place of what is to be done now. */
+/** A run with a higher priority replaces the current run. */
 const WEIGHT: Readonly<Record<BackupWork, number>> = { verify: 0, backup: 1, restore: 2 };
 
-/** The present run goes on if it is the same. */
+/** Starts a run, unless an identical one is already active. */
 function ask(
   before: VolumeBackup,
   volume: Volume,
@@ -142,12 +145,12 @@ function ask(
   return draft.finish(volume);
 }
 
-/** The record of a volume's backups, also before there is one. */
+/** Returns the backup record of a volume, or an empty one if none is stored. */
 export function backupOf(state: State, id: VolumeId): VolumeBackup {
   return state.volumeBackup.get(id) ?? { id };
 }
 
-/** Where the backups of a volume go, as a user wrote it. */
+/** Returns the volume's backup repository as the user wrote it. */
 export function repositoryOf(
   { backup }: Pick<Volume, "backup">,
   record: Pick<VolumeBackup, "repository"> | undefined,
@@ -155,7 +158,10 @@ export function repositoryOf(
   return backup?.repository ?? record?.repository;
 }
 
-/** The volume with the settings to read its backups. If its Compose file names none any more, they are those of the last backup. */
+/**
+ * Returns the volume with the settings needed to read its backups. If the Compose file no longer has any, those of the
+ * last backup are used.
+ */
 export function forReading(volume: Volume, { used }: VolumeBackup): Volume {
   return volume.backup !== undefined || used === undefined ? volume : { ...volume, backup: used };
 }
@@ -172,11 +178,11 @@ export type BackupMade = Ending & {
   readonly used: NonNullable<VolumeBackup["used"]>;
   readonly snapshot: string;
   readonly bytes: number;
-  /** What to tell about it: "2 MiB of it were new". */
+  /** A summary for the event, like "2 MiB of 10 MiB were new". */
   readonly description: string;
 };
 
-/** A backup is whole, whatever was asked for meanwhile. */
+/** Records a completed backup, even if another run was requested meanwhile. */
 export function backupMade({ id, runId, nowMs, used, snapshot, bytes, description }: BackupMade): Update {
   return (state) => {
     const before = withoutRun(backupOf(state, id), runId, "backup");
@@ -196,7 +202,9 @@ export function backupVerified({ id, runId, nowMs, files, bytes }: BackupVerifie
   };
 }
 
-/** The data of a backup has arrived beside the volume: its services stop, until it is in place. */
+/**
+ * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
+ */
 export function backupArrived(
   { id, runId }: Ending,
   input: Pick<RestoreInput, "isInContact" | "worldOf">,
@@ -221,7 +229,7 @@ export function backupArrived(
   };
 }
 
-/** Notes what a run waits for, so that users see it. */
+/** Saves the reason why a run is waiting, so that users can see it. */
 export function runWaits(id: VolumeId, runId: BackupRun["id"], message: string): Update {
   return (state) => {
     const record = state.volumeBackup.get(id);
@@ -232,7 +240,7 @@ export function runWaits(id: VolumeId, runId: BackupRun["id"], message: string):
   };
 }
 
-/** `isFinal`: another try would fail in the same way. */
+/** Records a failed attempt. `isPermanent` means that a retry would fail in the same way. */
 export function runFailed({ id, runId, nowMs }: Ending, message: string, isFinal: boolean): Update {
   return (state) => {
     const before = backupOf(state, id);
@@ -251,7 +259,7 @@ export function runFailed({ id, runId, nowMs }: Ending, message: string, isFinal
   };
 }
 
-/** Without a run that is over, and without what failed before it. */
+/** Returns the record without the finished run, and without the earlier failure of its kind. */
 function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupWork): VolumeBackup {
   const { run, failed = {}, ...rest } = record;
   const { [kind]: _over, ...others } = failed;
@@ -262,7 +270,7 @@ function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupWo
   };
 }
 
-/** With an event; nothing for a volume that was removed meanwhile. */
+/** Saves the record and adds an event. Does nothing if the volume was removed meanwhile. */
 function ended(
   state: State,
   record: VolumeBackup,

@@ -1,5 +1,5 @@
-// Second copies of volumes on other nodes (`x-davit.copies: 2`): which volumes get one and where, and what is to be done for it now. The copying
-// itself is in src/coordinator/nodes/volume-copies.ts, the start from a copy in promote-copy.ts. Pure.
+// Plans volume replicas on a second node (`x-davit.copies: 2`): which volumes get one, on which node, and which sync
+// stage is next. `VolumeReplicaController` copies the data, and `promoteVolumeReplica` handles failover. Pure.
 
 import { copyOf, homeOf, oldCopiesOf } from "../facts/volume-copies.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
@@ -15,7 +15,7 @@ import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 import { together } from "./volume-transfers.ts";
 
-/** The records of copies as they must be by now; no change if they are. */
+/** Returns the changes that make the replica records match the volumes' settings. */
 export function alignCopies(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
   const changes: Change[] = [];
@@ -27,7 +27,7 @@ export function alignCopies(world: World, nowMs: number): readonly Change[] {
   for (const volume of wanted.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const { nodeIds = [], madeOn = [] } = state.volumePin.get(volume.id) ?? {};
     const [home] = nodeIds;
-    // without its node the copy stays as it is
+    // Leave the replica unchanged unless the volume has data on exactly one existing node.
     if (seen.has(volume.id) || nodeIds.length !== 1 || home === undefined || !madeOn.includes(home)) continue;
     if (!state.node.has(home)) continue;
     const volumes = together(state, volume, home);
@@ -44,7 +44,7 @@ function alignCopy(world: World, nowMs: number, volumes: readonly Volume[], home
   const known = volumeIds.flatMap((one) => copyOf(state, one) ?? [])[0];
   const isThere = known !== undefined && known.nodeId !== home && state.node.has(known.nodeId);
   if (id === undefined || (isThere && isSame(known.volumeIds, volumeIds))) return [];
-  // data that nobody has given up is never replaced
+  // Never overwrite stale data, or data that is pending deletion.
   const isTaken = (nodeId: NodeId): boolean =>
     volumes.some(
       (volume) =>
@@ -57,10 +57,10 @@ function alignCopy(world: World, nowMs: number, volumes: readonly Volume[], home
   return [...gone, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId: found.nodeId } }];
 }
 
-/** What is to be done for a copy now. */
+/** The next action for a replica. */
 export type CopyStage =
   | { readonly kind: "wait" }
-  /** A newer copy has arrived, and is to take the place of the earlier one. */
+  /** New data is staged and must now replace the previous replica. */
   | { readonly kind: "place"; readonly atMs: number }
   | { readonly kind: "copy"; readonly from: NodeId };
 
@@ -82,7 +82,7 @@ export function copyStage({ state, presence }: World, copy: VolumeCopy, nowMs: n
 
 type Update = (state: State) => CommandOutcome<void>;
 
-/** Changes the record if it is still for the same volumes on the same node. */
+/** Updates the record, but only if it still refers to the same volumes on the same node. */
 function updated(copy: VolumeCopy, change: (known: VolumeCopy, draft: Draft, state: State) => VolumeCopy): Update {
   return (state) => {
     const known = state.volumeCopy.get(copy.id);
@@ -96,12 +96,12 @@ function updated(copy: VolumeCopy, change: (known: VolumeCopy, draft: Draft, sta
   };
 }
 
-/** All that has changed until `atMs` is on the other node, beside the earlier copy. */
+/** Records that all changes up to `atMs` are staged on the replica's node. */
 export function copyArrived(copy: VolumeCopy, atMs: number): Update {
   return updated(copy, (known) => ({ ...known, arrivedAtMs: atMs }));
 }
 
-/** It has taken the place of the earlier one. */
+/** Records that the staged data has replaced the previous replica. */
 export function copyPlaced(copy: VolumeCopy, nowMs: number): Update {
   return updated(copy, ({ failure, arrivedAtMs, ...known }, draft, state) => {
     for (const id of known.volumeIds) {

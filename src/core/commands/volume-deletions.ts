@@ -1,5 +1,5 @@
-// Deletes the data of removed volumes on all nodes, so that a new volume of the same name starts empty. What cannot be deleted now is
-// retried later. Pure.
+// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. Data
+// that cannot be deleted now is retried later. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { DoomedCopy, VolumeDeletion } from "../model/left-on-hosts.ts";
@@ -8,18 +8,18 @@ import type { State, World } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { Draft } from "./draft.ts";
 
-/** Agents of the first release cannot delete data. */
+/** Agents of the first release cannot run commands, so they cannot delete data. */
 export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type Doomed = {
   readonly changes: readonly Change[];
-  /** Names of nodes that have data, or had some before they were removed. */
+  /** The names of the nodes whose data will be deleted, including removed nodes. */
   readonly on: readonly string[];
-  /** Names of nodes that have data which their agents are too old to delete. */
+  /** The names of the nodes that keep their data because their agent is too old to delete it. */
   readonly keptOn: readonly string[];
 };
 
-/** Marks the data of a volume for deletion, on every node. */
+/** Marks a volume's data for deletion on every node. */
 export function doomData(state: State, volume: Volume, nowMs: number): Doomed {
   const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
   const used = new Set([...madeOn, ...old, ...nodeIds.filter((id) => isRemoved(state, id))]);
@@ -36,7 +36,7 @@ function isRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
 
-/** Marks the copies on nodes that have `used` the volume for deletion, and whatever davit made for it on `others`. */
+/** Marks the volume's data on the `used` nodes for deletion, and anything that davit created for it on `others`. */
 export function doomCopies(
   state: State,
   volume: Volume,
@@ -67,7 +67,10 @@ export function putDeletion(record: VolumeDeletion): readonly Change[] {
   return [{ op: "put", kind: "volumeDeletion", record }];
 }
 
-/** A deletion without the copy on a node, unless that `stays`. No change if there is none. */
+/**
+ * Removes a node from a pending deletion, unless `shouldKeep` returns true for its entry. Returns no change if nothing
+ * is removed.
+ */
 export function deletionWithout(
   deletion: VolumeDeletion,
   id: NodeId,
@@ -77,7 +80,7 @@ export function deletionWithout(
   return copies.length === deletion.copies.length ? [] : putDeletion({ ...deletion, copies });
 }
 
-/** Notes that a node has no data of a removed volume any more. `isDeleted`: it had some until now. */
+/** Records that a node no longer has data of a removed volume. `isDeleted` is true if it had any. */
 export function copyDeleted(
   volume: string,
   nodeId: NodeId,
@@ -98,7 +101,7 @@ export function copyDeleted(
   };
 }
 
-/** Notes why the data of a removed volume could not be deleted. */
+/** Records why the data of a removed volume could not be deleted. */
 export function copyKept(volume: string, nodeId: NodeId, failure: string): (state: State) => CommandOutcome<void> {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
@@ -116,7 +119,7 @@ export function copyKept(volume: string, nodeId: NodeId, failure: string): (stat
   };
 }
 
-/** What is deleted of a volume: if it is still there, only old copies. */
+/** Describes the deleted data for an event. If the volume still exists, only stale data is deleted. */
 function dataOf(state: State, name: string): string {
   return isVolume(state, name) ? `old data of volume ${name}` : `data of removed volume ${name}`;
 }
@@ -125,7 +128,7 @@ export function isVolume(state: State, name: string): boolean {
   return [...state.volume.values()].some((volume) => volume.name === name);
 }
 
-/** Why a copy cannot be deleted yet; undefined if it can. */
+/** Returns the reason why the data on a node cannot be deleted yet, or undefined if it can. */
 export function hindranceOf(
   { state, presence }: Pick<World, "state" | "presence">,
   volume: string,

@@ -1,5 +1,6 @@
-// Decides what a deployment changes of an existing volume. Backups and the second copy come from the file of one stack: that of the volume's
-// owner, or for a volume without an owner that of the stack which set them. Other stacks only mount the volume. Pure.
+// Decides which settings of an existing volume a deployment changes. Only one stack's Compose file controls a volume's
+// backups and replica: the owner's or, for a volume without an owner, that of the stack that set them. Other stacks
+// only mount the volume. Pure.
 
 import { isSame } from "../model/canonical.ts";
 import type { Volume } from "../model/records.ts";
@@ -14,22 +15,28 @@ type Settings = {
   readonly copy?: VolumeSpec["copy"] | undefined;
 };
 
-/** Whether a volume has backups or a second copy. */
+/** True if the volume has backups or a replica. */
 export function hasSettings({ backup, copy }: Settings): boolean {
   return backup !== undefined || copy !== undefined;
 }
 
-/** Whether two volumes have the same backups and second copy. */
+/** True if two volumes have the same backup and replica settings. */
 export function hasSameSettings(a: Settings, b: Settings): boolean {
   return isSame(a.backup, b.backup) && isSame(a.copy, b.copy);
 }
 
-/** The stack that created the volume. The `stack` of an external volume only tells which stack named it first. */
+/**
+ * Returns the stack that created the volume. An external volume has no owner: its `stack` is only the first stack that
+ * referred to it.
+ */
 export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
   return external ? undefined : stack;
 }
 
-/** The stack whose file sets the backups and the second copy. Undefined if any stack may set them, for example because the owner was removed. */
+/**
+ * Returns the stack that controls the volume's backup and replica settings. Returns undefined if any stack may set
+ * them, for example because the owner was removed.
+ */
 export function managerOf(state: State, volume: Volume): string | undefined {
   const owner = ownerOf(volume);
   if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
@@ -37,10 +44,13 @@ export function managerOf(state: State, volume: Volume): string | undefined {
   return setter !== undefined && hasSettings(volume) && stacksMounting(state, volume).has(setter) ? setter : undefined;
 }
 
-/** The volume as it is to be after `stack` is deployed. Of an external volume, and of one for a folder, only backups and copies change. */
+/**
+ * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume, only the
+ * backup and replica settings change.
+ */
 export function wantedVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
   const { id, index: _index, createdAtMs, settingsStack, ...known } = existing;
-  // the initial files of a volume do not matter any more
+  // The initial files no longer matter once the volume exists.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
   const base = { ...(spec.external || isFolder ? known : spec), id, createdAtMs };
   const isOwner = ownerOf(base) === stack;
@@ -52,9 +62,9 @@ export function wantedVolume(state: State, stack: string, existing: Volume, spec
   return isOwner || !hasSettings(next) ? next : { ...next, settingsStack: stack };
 }
 
-/** Whether the file of a stack that does not own a volume replaces its settings. */
+/** True if a stack that does not own the volume may replace its settings with those in `spec`. */
 function setsSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
-  // 0.2.0 did not save which stack set them
+  // Version 0.2.0 did not store which stack set the settings.
   const isSetterUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
   if (!hasSettings(spec))
     return isSetterUnknown
@@ -63,7 +73,7 @@ function setsSettings(state: State, stack: string, existing: Volume, spec: Volum
   return (managerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
 }
 
-/** With the labels, backups and second copy of another one. */
+/** Returns the volume with the labels, backup settings and replica settings of another one. */
 export function withSettings<One extends Settings>(volume: One, { labels, backup, copy }: Settings): One {
   const { backup: _backup, copy: _copy, ...rest } = volume;
   return {
@@ -74,7 +84,7 @@ export function withSettings<One extends Settings>(volume: One, { labels, backup
   } as One;
 }
 
-/** Describes a change for the plan: "its backups end, its second copy changed". */
+/** Describes a change for the deployment plan, like "its backups end, its second copy changed". */
 export function describeSettingsChange(before: Settings, after: Settings): string {
   const changes = [
     isSame(before.labels, after.labels) ? undefined : "its labels changed",

@@ -1,5 +1,5 @@
-// Commands that bring data of volumes to a node: from another node, or from a user. A transfer is a record, so that it survives the
-// coordinator's end; src/coordinator/nodes/volume-transfers.ts does the copying. Pure.
+// Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
+// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. Pure.
 
 import { copyOf } from "../facts/volume-copies.ts";
 import { isOfSameReplica } from "../facts/replica-volumes.ts";
@@ -22,12 +22,13 @@ import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
 
-/** Without a `node` the best one is taken. */
+/** Without `node`, the best node is chosen. */
 export type MoveInput = { readonly ref: string; readonly node?: string | undefined; readonly worldOf: WorldOf };
 
 /**
- * Begins to move a volume, with those that its services mount beside it. Naming the node where the data is ends a move that has not arrived. Throws
- * `conflict` when the volume cannot move, `unavailable` when a node does not answer.
+ * Starts moving a volume, together with the other volumes that its services mount. Naming the node that currently has
+ * the data cancels an unfinished move. Throws `conflict` if the volume cannot move, and `unavailable` if a node is
+ * disconnected.
  */
 export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
@@ -74,7 +75,7 @@ function bestNode(world: World, nowMs: number, volumes: readonly Volume[], from:
   });
 }
 
-/** The only node with the data of a volume. */
+/** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
 function placeOf(state: State, volume: Volume, what: string): Node {
   const { nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const [id, ...others] = nodeIds;
@@ -89,12 +90,12 @@ function placeOf(state: State, volume: Volume, what: string): Node {
   });
 }
 
-/** The volume, and those that must move with it because a service mounts both. By name. */
+/** Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. */
 export function together(state: State, volume: Volume, from: NodeId): readonly Volume[] {
   const found = new Set([volume]);
   const others = [...state.volume.values()].filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(from));
   const services = [...state.service.values()];
-  // a set that grows while it is read
+  // The loop also visits the volumes that it adds to the set.
   for (const one of found)
     for (const service of services.filter((user) => mounts(state, user, one)))
       for (const other of others) if (mounts(state, service, other) && isOfSameReplica(one, other)) found.add(other);
@@ -122,11 +123,14 @@ export type ImportInput = { readonly ref: string; readonly node?: string | undef
 export type ImportPlace = {
   readonly volume: Volume;
   readonly node: Node;
-  /** The node has data of the volume, which the new one replaces. */
+  /** True if the node already has data of the volume, which the import replaces. */
   readonly replaces: boolean;
 };
 
-/** Where the data of a volume is read. Throws `conflict` when that is not clear or not possible, `unavailable` when the node does not answer. */
+/**
+ * Resolves a volume and the node to read its data from. Throws `conflict` if that is ambiguous or impossible, and
+ * `unavailable` if the node is disconnected.
+ */
 export function dataPlace(
   state: State,
   { ref, node: nodeRef, worldOf }: ImportInput,
@@ -140,7 +144,7 @@ export function dataPlace(
   return { volume, node };
 }
 
-/** Where uploaded data of a volume goes. Throws like `moveVolume`. */
+/** Resolves a volume and the node that receives its imported data. Throws like `moveVolume`. */
 export function importPlace(state: State, { ref, node: nodeRef, worldOf }: ImportInput, verb?: "restore"): ImportPlace {
   const volume = resolveWithData(state, ref, verb ?? "import into");
   const what = verb === undefined ? `cannot import ${volume.name}` : `cannot ${verb} ${volume.name}`;
@@ -160,7 +164,7 @@ export function importPlace(state: State, { ref, node: nodeRef, worldOf }: Impor
   return { volume, node, replaces: [...nodeIds, ...madeOn, ...old].includes(node.id) };
 }
 
-/** The uploaded data is whole: services of the volume stop, until it is in place. */
+/** Records that the upload is complete. The volume's services then stop until the data is in place. */
 export function importVolume(input: ImportInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const { volume, node } = importPlace(state, input);
@@ -178,12 +182,12 @@ export function importVolume(input: ImportInput): Command<Volume> {
   };
 }
 
-/** What is to be done for a transfer now. */
+/** The next action for a transfer. */
 export type TransferStage =
   | { readonly kind: "copy" | "place" | "wait" }
-  /** It cannot arrive any more. */
+  /** The transfer can no longer complete. */
   | { readonly kind: "end"; readonly why: string }
-  /** The services go on where they were. */
+  /** The stopped services must restart on their old node. */
   | { readonly kind: "release"; readonly why: string };
 
 export function stageOf({ state, presence }: World, transfer: VolumeTransfer): TransferStage {
@@ -204,7 +208,10 @@ export function stageOf({ state, presence }: World, transfer: VolumeTransfer): T
 
 type Update = (state: State) => CommandOutcome<void>;
 
-/** Most of the data is there: the services stop for the rest. Throws `conflict` if they could not start on the new node. */
+/**
+ * Stops the volumes' services for the final pass, once most of the data is copied. Throws `conflict` if they could not
+ * start on the new node.
+ */
 export function holdTransfer(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
@@ -216,10 +223,13 @@ export function holdTransfer(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
   };
 }
 
-/** Each of these failures interrupts the services, so a transfer is given up after this many. */
+/** Each of these failures interrupts the services, so a transfer is abandoned after this many. */
 const MAX_FAILED_STOPS = 3;
 
-/** Records a failed try. The services of a move start again on the old node; those of an import wait for the next try. */
+/**
+ * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
+ * for the next attempt.
+ */
 export function transferFailed(id: VolumeTransfer["id"], failure: string): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
@@ -254,7 +264,7 @@ export function transferArrived(id: VolumeTransfer["id"], keepsReplaced = false)
     const draft = new Draft();
     draft.change({ op: "delete", kind: "volumeTransfer", id });
     const copy = volumeIds.flatMap((one) => copyOf(state, one) ?? [])[0];
-    // they change places: what is left behind is the same
+    // If the volume moved to its replica's node, the two swap roles, because the source node has identical data.
     if (copy?.nodeId === to && from !== undefined)
       draft.change({ op: "put", kind: "volumeCopy", record: { id: copy.id, volumeIds: copy.volumeIds, nodeId: from } });
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
@@ -292,7 +302,7 @@ function movedPin({ id, old = [] }: VolumePin, from: NodeId, to: NodeId): Change
   return putPin({ id, nodeIds: [to], madeOn: [to], old: [...copies], isRenewed: true });
 }
 
-/** Gives a transfer up. `why` reads "stays on n1, as you asked". */
+/** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */
 export function endTransfer<Result = void>(
   id: VolumeTransfer["id"],
   why: string,

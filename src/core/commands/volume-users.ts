@@ -5,14 +5,17 @@ import { declaredName } from "../facts/replica-volumes.ts";
 import type { State } from "../model/world.ts";
 import { specOf } from "./versions.ts";
 
-/** Whether the current version of a service mounts a volume. Another stack can mount the volume of one replica by its full name. */
+/**
+ * True if the service's current version mounts the volume. Another stack can mount a per-replica volume by its full
+ * name.
+ */
 export function mounts(state: State, service: Service, volume: Volume): boolean {
   return specOf(state, service).template.container.mounts.some(
     (mount) => mount.kind === "volume" && (mount.volume === declaredName(volume) || mount.volume === volume.name),
   );
 }
 
-/** The stacks that have a service which mounts a volume; undefined stands for services without a stack. */
+/** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */
 export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
   const users = [...state.service.values()].filter((service) => mounts(state, service, volume));
   return new Set(users.map(({ stack }) => stack));

@@ -1,5 +1,5 @@
-// Commands for volumes: remove one, or give up its data so that its services start elsewhere. Data on nodes is kept until a user asks for its
-// end: davit never deletes data by itself. Pure.
+// Defines the commands that remove a volume, delete its stale data, or abandon its data so that its services can start
+// elsewhere. davit never deletes data on nodes unless a user requests it. Pure.
 
 import { replicasOf } from "../facts/replica-volumes.ts";
 import { isOver, taskName } from "../facts/tasks.ts";
@@ -21,8 +21,8 @@ import { resolveRef } from "./resolve.ts";
 import { doomCopies, doomData } from "./volume-deletions.ts";
 
 /**
- * Throws `in_use` while a service mounts it, or a task that has it has not ended. `withData`: deletes its data too, unless it is external; throws
- * `not_supported` if the agent of a node is too old for that.
+ * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
+ * its data unless it is external, and throws `not_supported` if a node's agent is too old for that.
  */
 export function removeVolume(ref: string, withData = false): Command<Volume> {
   return (state, { nowMs }) => {
@@ -51,12 +51,15 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
   };
 }
 
-/** False for the volume of a replica that the service does not have any more. */
+/** False for a per-replica volume whose replica no longer exists. */
 function hasReplica({ mode }: Service, { replica }: Volume): boolean {
   return replica === undefined || mode.kind !== "replicated" || replica.slot <= mode.replicas;
 }
 
-/** A volume with those of its replicas; with the last of these, the declared one if no service mounts it any more. */
+/**
+ * Returns the volumes to remove: the volume and its per-replica volumes. The last per-replica volume also removes its
+ * template, if no service mounts that any more.
+ */
 function removedTogether(state: State, volume: Volume): readonly Volume[] {
   const declared = [...state.volume.values()].find(({ name }) => name === volume.replica?.of);
   const isLast =
@@ -83,7 +86,7 @@ function removeOne(state: State, draft: Draft, volume: Volume, withData: boolean
   });
 }
 
-/** Deletes the copies of a volume's data that were given up, or left behind by a move. Its present data stays. */
+/** Deletes a volume's stale data, which was abandoned or left behind by a move. The current data is kept. */
 export function removeOldCopies(ref: string): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = resolveRef("volume", state.volume.values(), ref);
@@ -93,7 +96,7 @@ export function removeOldCopies(ref: string): Command<Volume> {
     const { changes, on, keptOn } = doomCopies(state, volume, new Set(unused), nowMs);
     refuseOldAgents(`delete old copies of ${volume.name}`, keptOn);
     const draft = new Draft();
-    // without any copy it still has to be known that ended tasks say nothing of a new one
+    // Keep the pin even if it lists no node: `isRenewed` records that terminated tasks prove nothing about new data.
     const { id, nodeIds } = pin;
     const old = (pin.old ?? []).filter((one) => !unused.includes(one));
     if (nodeIds.length + old.length > 0) draft.change(putPin({ ...pin, old }));
@@ -118,14 +121,18 @@ function refuseOldAgents(what: string, nodes: readonly string[]): void {
 
 export type ForgetInput = {
   readonly ref: string;
-  /** The node to use the volume on from now on: with the copy that it has, or an empty volume. Absent: an empty one, on whatever node fits. */
+  /**
+   * The node on which to use the volume from now on, with its data there or empty. If absent, the volume starts empty
+   * on any suitable node.
+   */
   readonly node?: string | undefined;
   readonly isInContact: (id: NodeId) => boolean;
 };
 
 /**
- * Gives up the data of a volume where it is, so that its services start with an empty volume, or with what another node has. The old copy stays
- * on its host, and is not used again unless a user names that node. Throws `in_use` while a task that davit can reach has the volume elsewhere.
+ * Abandons a volume's data on its current node, so that its services start with an empty volume or with another node's
+ * data. The stale data stays on its host and is reused only if a user names that node. Throws `in_use` while a task on
+ * another connected node uses the volume.
  */
 export function forgetData({ ref, node: nodeRef, isInContact }: ForgetInput): Command<Volume> {
   return (state, { nowMs }) => {
@@ -160,7 +167,7 @@ export function forgetData({ ref, node: nodeRef, isInContact }: ForgetInput): Co
   };
 }
 
-/** Otherwise a returning node would continue its task with the old data. */
+/** Stops the volume's tasks on all other nodes. Otherwise a returning node would continue its task with stale data. */
 export function stopElsewhere(
   state: State,
   draft: Draft,
@@ -175,7 +182,7 @@ export function stopElsewhere(
   }
 }
 
-/** The old copy stays on record if there is one. */
+/** Pins the volume to `to`, or to no node. Nodes that still have data are recorded as having stale data. */
 function withoutData({ id, nodeIds, madeOn = [], old = [] }: VolumePin, isExternal: boolean, to?: NodeId): VolumePin {
   const copies = new Set([...madeOn, ...old, ...(isExternal ? nodeIds : [])]);
   return {
@@ -186,7 +193,7 @@ function withoutData({ id, nodeIds, madeOn = [], old = [] }: VolumePin, isExtern
   };
 }
 
-/** A task that writes, or may write, to the copy that is given up. */
+/** Finds a task on another connected node that may still write to the data being abandoned. */
 function userElsewhere(
   state: State,
   volume: Volume,

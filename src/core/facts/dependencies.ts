@@ -1,5 +1,6 @@
-// depends_on: a service waits before its first tasks and before those of a new version. It waits once per change; moved, restarted or added
-// tasks do not wait again. Services that will not start, because they are scaled to zero, removed or suspended, are not waited for. Pure.
+// Evaluates `depends_on`: a service waits for its dependencies before its first tasks and before the tasks of a new
+// version. It waits once per change; moved, restarted or added tasks do not wait again. It does not wait for services
+// that are scaled to zero, removed or suspended. Pure.
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
@@ -9,13 +10,16 @@ import { versionKey, type World } from "../model/world.ts";
 import { madeFor, runsOf } from "./jobs.ts";
 import { hasFailed, isCurrent, isFinished, isHealthy } from "./tasks.ts";
 
-/** The service that another one waits for, and the reason. */
+/** A dependency that blocks a service, and the reason. */
 export type Held = { readonly by: Service; readonly reason: string };
 
 /** Rollouts in these states make no more changes. */
 const SETTLED: ReadonlySet<Rollout["state"]> = new Set(["watching", "completed", "rolled_back", "superseded"]);
 
-/** Why the current version must not start yet; undefined if it may start or has started. `tasks`: all tasks of the service. */
+/**
+ * Returns the dependency that blocks the current version, or undefined if the version may start or has started. `tasks`
+ * are all tasks of the service.
+ */
 export function heldBack(
   world: World,
   service: Service,
@@ -35,7 +39,10 @@ export function heldBack(
   return undefined;
 }
 
-/** Whether a task was placed or a run created already. Then the service does not wait again, even if that node is gone. */
+/**
+ * Whether a task was already placed or a job run created. If so, the service does not wait again, even if the task's
+ * node is gone.
+ */
 function hasBegun(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === madeFor(service, version);
   const rollout = world.state.rollout.get(service.id);
@@ -44,7 +51,7 @@ function hasBegun(world: World, service: Service, version: ServiceVersion, tasks
   return tasks.some((task) => task.nodeId !== undefined && isCurrent(world.state, service, version, task));
 }
 
-/** Whether a service is being changed too. Only then does a change of its dependents wait for it. */
+/** Whether a service is being updated too. The update of a dependent service waits for it only in that case. */
 function isChanging(world: World, service: Service): boolean {
   if (isJobMode(service.mode)) return true;
   const rollout = world.state.rollout.get(service.id);
@@ -58,7 +65,7 @@ function unmet(world: World, by: Service, dependency: Dependency): string | unde
   const found = isJobMode(by.mode)
     ? unmetJob(world, by, version, dependency)
     : unmetService(world, by, version, dependency);
-  // an optional dependency is waited for while it starts, but not if it fails
+  // A service waits for an optional dependency that is starting, but not for one that has failed.
   return found === undefined || (found.hasFailed && !dependency.required) ? undefined : found.reason;
 }
 
@@ -74,7 +81,7 @@ function unmetJob(world: World, by: Service, version: ServiceVersion, { conditio
   if (job?.made !== madeFor(by, version)) return { reason: "its run is still to be made", hasFailed: false };
   const runs = runsOf(world, by).filter(({ state }) => state !== "skipped");
   const last = runs.at(-1);
-  // after one success of this version, later failed runs do not matter
+  // After one successful run of this version, later failed runs do not matter.
   const deployed = runs.findLast(({ cause }) => cause === "deployed")?.number ?? 0;
   const isDone = runs.some(({ number, state }) => number >= deployed && state === "succeeded");
   if (last === undefined || isDone || condition === "service_started") return undefined;

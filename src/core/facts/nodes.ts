@@ -1,4 +1,5 @@
-// Facts about nodes: which are lost, and which still use old routes. Stopping a task and reusing an address wait for the latter. Pure.
+// Determines which nodes are lost and which still use old routes. The planner waits for nodes with old routes before it
+// stops a task or reuses an address. Pure.
 
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
@@ -7,8 +8,9 @@ import type { Cluster, Node } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * Whether a node was removed, confirmed dead, or has been silent since its lease ended. After a restart of the coordinator, or while
- * failover is suspended, a lost node counts as silent again; here it stays lost until it answers.
+ * Whether a node was removed, was confirmed dead, or has been silent since its lease expired. After a coordinator
+ * restart, or while failover is suspended, the presence of a lost node is "silent" again. This function still treats it
+ * as lost until it responds.
  */
 export function isLost(world: World, nodeId: NodeId): boolean {
   const node = world.state.node.get(nodeId);
@@ -23,7 +25,7 @@ export function engineCondition(state: State, nodeId: NodeId | undefined): NodeC
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
 
-/** Whether some node is silent but not lost yet: a task without a node may fit there soon. */
+/** Whether any node is silent but not yet lost. An unplaced task may fit on such a node soon. */
 export function isAnyNodeSilent(world: World): boolean {
   for (const { id } of world.state.node.values()) {
     if (world.presence.get(id) !== "ready" && !isLost(world, id)) return true;
@@ -31,7 +33,7 @@ export function isAnyNodeSilent(world: World): boolean {
   return false;
 }
 
-/** Connected nodes that have not applied this generation of routes, by name. */
+/** Returns the nodes that are not lost and have not applied this routes generation, sorted by name. */
 export function lagging(world: World, generation: number): readonly Node[] {
   if (generation === 0) return [];
   return [...world.state.node.values()]
@@ -39,13 +41,16 @@ export function lagging(world: World, generation: number): readonly Node[] {
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** The newest generation of routes that all nodes have applied, disconnected ones included. Removed nodes do not count. */
+/**
+ * Returns the newest routes generation that all nodes have applied, including disconnected nodes. Removed nodes do not
+ * count.
+ */
 export function acknowledgedByAll(world: World): number {
   const applied = [...world.state.node.keys()].map((id) => world.progress.get(asId(id))?.routesApplied ?? 0);
   return Math.min(Infinity, ...applied);
 }
 
-/** The cluster's record. */
+/** Returns the cluster record. */
 export function clusterOf(state: State): Cluster {
   const [cluster] = state.cluster.values();
   invariant(cluster !== undefined, "a state that has begun has a cluster");

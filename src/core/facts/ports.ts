@@ -1,19 +1,23 @@
-// Who may take a port of a host. Everybody asks here: the check of a specification, the ports that a stack publishes, the scheduler and the
-// agent. They differ in what is taken already, which they gather themselves. Pure.
+// Detects conflicts between host ports and finds free ones. Specification validation, the allocation of published
+// ports, the scheduler and the agent all use these rules. Each caller passes in the ports that are already in use.
+// Pure.
 
 import { isAnyAddress, type PublishedPort } from "../model/published-port.ts";
 import type { PortProtocol, PortSpec } from "../model/service-spec.ts";
 
-/** A port at one address of a host; without an address, or with a wildcard, at all of them. */
+/** A port bound to one address of a host. A missing or wildcard address means all addresses. */
 export type PortPlace = { readonly published: number; readonly protocol: PortProtocol; readonly hostIp?: string };
 
-/** A port as containers are labelled with it and the kernel's tables are read, "8080/tcp", at all addresses. */
+/**
+ * Parses "8080/tcp", the format used for container labels and for ports read from the kernel's tables. The result
+ * applies to all addresses.
+ */
 export function parsePort(text: string): PortPlace {
   const [published, protocol] = text.split("/");
   return { published: Number(published), protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
-/** The first of the claims that keeps a port from being taken; undefined if it is free. */
+/** Returns the first claim that conflicts with a port, or undefined if the port is free. */
 export function portOwner<Claim extends PortPlace>(wanted: PortPlace, claims: Iterable<Claim>): Claim | undefined {
   for (const claim of claims) if (areInEachOthersWay(claim, wanted)) return claim;
   return undefined;
@@ -25,8 +29,8 @@ function areInEachOthersWay(a: PortPlace, b: PortPlace): boolean {
 }
 
 /**
- * The first port of a specification that is free, `preferred` ones before the others. If there is none: all claims on the last port, in the order in
- * which they were given.
+ * Returns the first free port in the specification's range, trying `preferred` ports first. If none is free, returns
+ * all claims on the last port of the range, in their original order.
  */
 export function firstFreePort<Claim extends PortPlace>(
   spec: PortSpec,

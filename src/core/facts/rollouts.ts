@@ -1,4 +1,5 @@
-// Facts about rollouts: their phase, the policy that applies, the version to return to, and the outcome of each version. Pure.
+// Derives facts about a rollout: its phase, the policy that applies, the rollback target and the outcome of each
+// version. Pure.
 
 import type { Change, ServiceVersion } from "../model/records.ts";
 import type { Rollout, RolloutState } from "../model/rollout.ts";
@@ -11,30 +12,30 @@ import {
 } from "../model/update-policy.ts";
 import { type State, versionKey } from "../model/world.ts";
 
-/** Whether it waits for a user to resume it. */
+/** Whether the rollout waits for a user to resume it. */
 export function isPaused({ state }: Rollout): boolean {
   return state === "paused" || state === "rollback_paused";
 }
 
-/** Whether it paused after a failure or its deadline: then its version gets no new tasks. */
+/** Whether the rollout was paused by a failure or a missed deadline. Its version then gets no new tasks. */
 export function isHalted(rollout: Rollout): boolean {
   return isPaused(rollout) && rollout.paused?.byHand !== true;
 }
 
-/** Its state, or the state before the pause. */
+/** Returns the rollout's state or, if it is paused, the state before the pause. */
 export function phaseOf(rollout: Rollout): RolloutState {
   if (!isPaused(rollout)) return rollout.state;
   return rollout.paused?.from ?? (rollout.state === "paused" ? "updating" : "rolling_back");
 }
 
-/** Whether old and new tasks run side by side. */
+/** Whether old and new tasks run side by side (canary or blue-green). */
 export function isBeside(rollout: Rollout | undefined): rollout is Rollout {
   if (rollout === undefined) return false;
   const phase = phaseOf(rollout);
   return phase === "trial" || phase === "switched";
 }
 
-/** Whether it is in progress, paused or not. */
+/** Whether the rollout is in progress, even if paused. */
 export function isUnderWay(rollout: Rollout): boolean {
   return UNDER_WAY.has(rollout.state);
 }
@@ -48,29 +49,32 @@ const UNDER_WAY: ReadonlySet<RolloutState> = new Set([
   "rollback_paused",
 ]);
 
-/** The policy for its direction: update or rollback. */
+/** Returns the update policy or, during a rollback, the rollback policy. */
 export function policyOf(spec: ServiceSpec, rollout: Rollout): UpdatePolicy {
   return phaseOf(rollout) === "rolling_back" ? spec.rollback : spec.update;
 }
 
-/** The policy with the parallelism as a number of slots (0: all). */
+/** Returns the policy with its parallelism resolved to a number of slots (0 means all). */
 export function policyFor(spec: ServiceSpec, rollout: Rollout, slotCount: number): UpdatePolicy {
   const policy = policyOf(spec, rollout);
   return { ...policy, parallelism: parallelismOf(policy, slotCount) };
 }
 
-/** How many slots may change at the same time; 0: all. */
+/** Returns how many slots may be updated at once (0 means all). */
 export function parallelismOf({ parallelism, parallelismPercent }: UpdatePolicy, slotCount: number): number {
   return parallelismPercent === undefined ? parallelism : shareOf({ percent: parallelismPercent }, slotCount);
 }
 
-/** Converts a share to a number of at most `count`. Percentages are rounded down to at least one. */
+/**
+ * Resolves a task count or a percentage to a number of at most `count`. A percentage is rounded down, but not below
+ * one.
+ */
 export function shareOf(share: Share, count: number): number {
   const wanted = "tasks" in share ? share.tasks : Math.max(1, Math.floor((share.percent * count) / 100));
   return Math.min(wanted, count);
 }
 
-/** How many slots get a new task during the trial. */
+/** Returns how many slots get a new task during the canary or blue-green preview phase. */
 export function trialCount(strategy: UpdateStrategy | undefined, slotCount: number): number {
   if (strategy === undefined) return 0;
   return strategy.kind === "canary" ? shareOf(strategy.canaries, slotCount) : slotCount;
@@ -80,18 +84,18 @@ export function progressDeadlineMs(policy: UpdatePolicy): number {
   return policy.progressDeadlineMs ?? DEFAULT_PROGRESS_DEADLINE_MS;
 }
 
-/** A duration as text: "10 min", "90 s". */
+/** Formats a duration, for example "10 min" or "90 s". */
 export function spanOf(ms: number): string {
   if (ms >= 7_200_000) return `${Math.round(ms / 3_600_000)} h`;
   return ms >= 120_000 ? `${Math.round(ms / 60_000)} min` : `${ms / 1_000} s`;
 }
 
-/** The kept versions of one service, by number. */
+/** Looks up a stored version of one service by its number. */
 type VersionOf = (version: number) => ServiceVersion | undefined;
 
 /**
- * The version for an automatic rollback: the newest earlier stable one, otherwise the previous one. Undefined for a first deployment and
- * for a forced restart of the same version.
+ * Returns the target of an automatic rollback: the newest earlier stable version, or else the previous version. Returns
+ * undefined for a first deployment and for a forced restart of the same version.
  */
 export function lastGoodVersion(versionOf: VersionOf, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
@@ -102,7 +106,10 @@ export function lastGoodVersion(versionOf: VersionOf, rollout: Rollout): Service
   return versionOf(rollout.fromVersion);
 }
 
-/** The version for a rollback by a user: the previous one if it was reached and is kept, otherwise the last good one. */
+/**
+ * Returns the target of a manual rollback: the previous version if it was fully rolled out and is still stored, or else
+ * the last good version.
+ */
 export function versionBefore(state: State, serviceId: string, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
   const versionOf: VersionOf = (version) => state.serviceVersion.get(versionKey(serviceId, version));
@@ -112,7 +119,10 @@ export function versionBefore(state: State, serviceId: string, rollout: Rollout)
   return wasReached ? from : lastGoodVersion(versionOf, rollout);
 }
 
-/** Saves the state of a rollout with its version. A version that is replaced during its rollout gets its outcome here too. */
+/**
+ * Returns the changes that save a rollout's state as the outcome of its version. A version that is superseded during
+ * its rollout also gets its outcome here.
+ */
 export function outcomesOf(rollout: Rollout, atMs: number, state: State): readonly Change[] {
   const put = (number: number, outcome: ServiceVersion["outcome"] & object): readonly Change[] => {
     const version = state.serviceVersion.get(versionKey(rollout.id, number));

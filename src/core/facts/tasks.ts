@@ -1,6 +1,7 @@
-// Facts about one task: its name, whether it is healthy, has failed, has ended or still uses resources. Planner, API and sessions ask here,
-// so they agree. Tasks that must never run twice have a lease of their own (`x-davit.on_lease_lost: stop`). The time after which such a
-// task has certainly stopped follows Gray and Cheriton (1989), for clocks whose rates differ by a bounded error. Pure.
+// Derives facts about one task: its name, and whether it is healthy, has failed, has terminated or still uses
+// resources. The planner, the API and sessions share these functions, so they agree. A task that must never run twice
+// has a task lease (`x-davit.on_lease_lost: stop`). The delay after which such a task has certainly stopped follows
+// Gray and Cheriton (1989), for clocks with bounded drift. Pure.
 
 import { DEFAULT_OWN_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
@@ -8,23 +9,29 @@ import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
 import { engineCondition, isLost } from "./nodes.ts";
 
-/** The template of a task's version. */
+/** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
   return state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template;
 }
 
-/** It must never run twice: its node stops it when its lease ends. */
+/** Whether the task must never run twice. Its node stops such a task when the task lease expires. */
 export function hasOwnLease({ state }: World, task: Task): boolean {
   return templateOf(state, task)?.onLeaseLost === "stop";
 }
 
-/** After this many milliseconds of silence the task has stopped on its node; 0 without a lease of its own. */
+/**
+ * Returns how long the task's node must be silent before the task has certainly stopped. Returns 0 if the task has no
+ * task lease.
+ */
 export function goneAfter({ state }: World, task: Task): number {
   const template = templateOf(state, task);
   return template === undefined ? 0 : (goneAfterMs(template) ?? 0);
 }
 
-/** Its container waits for the coordinator. One that follows another task of its node may run at any time. */
+/**
+ * Whether the task's container waits for the coordinator to start it. A task with `startsAfter` does not count, because
+ * its agent may start it at any time.
+ */
 export function isOnlyPrepared({ onlyPrepare, startsAfter }: Task): boolean {
   return onlyPrepare === true && startsAfter === undefined;
 }
@@ -52,12 +59,12 @@ export function shownState({ desired }: Task, { state, outage }: TaskStatus): Ta
   return desired === "running" ? "failed" : "shutdown";
 }
 
-/** Its node's host is shutting down. */
+/** Whether the host of the task's node is shutting down. */
 export function isOnLeavingNode({ leaving }: World, { nodeId }: Task): boolean {
   return nodeId !== undefined && leaving?.has(nodeId) === true;
 }
 
-/** Its node was removed or confirmed dead: the task will not come back. */
+/** Whether the task's node was removed or confirmed dead. The task will then not come back. */
 export function isOnDeadNode(world: World, task: Task): boolean {
   if (task.nodeId === undefined) return false;
   const node = world.state.node.get(task.nodeId);
@@ -65,8 +72,8 @@ export function isOnDeadNode(world: World, task: Task): boolean {
 }
 
 /**
- * It runs, its node is not lost, and its agent reports it as healthy. The agent knows all health checks: davit's, the image's, or just the
- * time that it has run. Times of two machines are not compared.
+ * Whether the task is running, its node is not lost, and its agent reports it as healthy. The agent evaluates health by
+ * davit's check, the image's check or just the uptime, so clocks of two machines are never compared.
  */
 export function isHealthy(world: World, task: Task): boolean {
   const status = world.state.taskStatus.get(task.id);
@@ -75,7 +82,10 @@ export function isHealthy(world: World, task: Task): boolean {
   );
 }
 
-/** An attempt of it failed, even if a later one works. Ends caused by the host or the engine are no failures. */
+/**
+ * Whether the task is unhealthy or has had a failed attempt, even if a later attempt works. Exits caused by the host or
+ * the engine do not count as failures.
+ */
 export function hasFailed(status: TaskStatus | undefined): boolean {
   return (status?.state === "running" && status.healthy === false) || failedAttempts(status) > 0;
 }
@@ -85,7 +95,7 @@ export function isImageFailure(reason: string): boolean {
   return reason.startsWith("image ");
 }
 
-/** It ended successfully, and its restart policy does not start it again. */
+/** Whether the task exited successfully and its restart policy does not restart it. */
 export function isFinished(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true) return false;
@@ -93,37 +103,39 @@ export function isFinished(state: State, task: Task): boolean {
   return status.state === "complete" && condition !== "any";
 }
 
-/** Its restart policy allows no further attempt on this node, and it did not end as intended. */
+/** Whether the task has not completed and has used up the attempts that its restart policy allows on this node. */
 export function isUsedUp(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true || isFinished(state, task)) return false;
   return templateOf(state, task)?.restart.condition !== "none";
 }
 
-/** Its agent has not yet confirmed the new limits of a running container. */
+/** Whether the agent has yet to confirm the new limits of the task's running container. */
 export function isResizing(state: State, task: Task): boolean {
   return task.resize !== undefined && state.taskStatus.get(task.id)?.limitsOf !== task.specVersion;
 }
 
-/** The engine rejected the new limits, so the task is still outdated. */
+/** Whether the engine rejected the new limits. The task is then still outdated. */
 export function isResizeRefused(state: State, task: Task): boolean {
   return task.resize !== undefined && state.taskStatus.get(task.id)?.unresizedTo === task.specVersion;
 }
 
-/** It runs what its service should run: the same template, and it was not forced to restart since. */
+/**
+ * Whether the task is up to date: it has the service's current template, and no restart was forced since its creation.
+ */
 export function isCurrent(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   if (task.force < service.force || isResizeRefused(state, task)) return false;
   if (task.specVersion === version.version) return true;
   return state.serviceVersion.get(versionKey(service.id, task.specVersion))?.templateHash === version.templateHash;
 }
 
-/** Whether a task has failed since its limits were changed. */
+/** Whether the task has failed since its limits were changed. */
 export function hasFailedSince(task: Task, status: TaskStatus | undefined): boolean {
   if (task.resize === undefined || status === undefined) return false;
   return (status.state === "running" && status.healthy === false) || failedAttempts(status) > task.resize.failures;
 }
 
-/** Its container has ended and will not be started again. */
+/** Whether the task's container has exited and will not be restarted. */
 export function isEnded(status: TaskStatus | undefined): boolean {
   switch (status?.state) {
     case "shutdown":
@@ -138,25 +150,25 @@ export function isEnded(status: TaskStatus | undefined): boolean {
   }
 }
 
-/** Whether a task has released its resources. A silent node still counts as using them. */
+/** Whether the task has released its resources. A task on a silent node still counts as using them. */
 export function isOver(state: State, task: Task): boolean {
   return task.desired !== "running" && isEnded(state.taskStatus.get(task.id));
 }
 
-/** The number of failed attempts, without those that the host or the engine ended. */
+/** Returns the number of failed attempts, excluding those that the host or the engine interrupted. */
 export function failedAttempts(status: TaskStatus | undefined): number {
   if (status === undefined) return 0;
   const hasEnded = status.state === "failed" || status.state === "rejected";
   return Math.max(0, (hasEnded ? status.attempt : status.attempt - 1) - (status.interrupted ?? 0));
 }
 
-/** The name of a task's service, also after the service was removed. */
+/** Returns the name of the task's service, even after the service was removed. */
 export function serviceNameOf({ serviceId, specVersion }: Task, state: State): string {
   const version = state.serviceVersion.get(versionKey(serviceId, specVersion));
   return state.service.get(serviceId)?.name ?? version?.spec.name ?? serviceId;
 }
 
-/** The displayed name of a task: "shop_web.2", "shop_api.n1". */
+/** Returns the display name of a task, such as "shop_web.2" or "shop_api.n1". */
 export function taskName(task: Task, state: State): string {
   const service = serviceNameOf(task, state);
   const nodeId = task.onlyNode ?? task.nodeId;
@@ -165,7 +177,7 @@ export function taskName(task: Task, state: State): string {
   return `${service}${run}.${task.slot === 0 ? (node?.name ?? nodeId ?? "?") : task.slot}`;
 }
 
-/** Whether a task should run or has not ended yet. All others are history. */
+/** Whether the task should run or has not terminated yet. All other tasks are only kept as history. */
 export function isPresent(state: State, task: Task): boolean {
   if (task.desired === "running") return true;
   const status = state.taskStatus.get(task.id);
@@ -176,20 +188,23 @@ export function isPresent(state: State, task: Task): boolean {
 export const MIN_OWN_LEASE_MS = 10_000;
 /** A longer lease would delay the replacement of a dead node's tasks too much. */
 export const MAX_OWN_LEASE_MS = 3_600_000;
-/** The longest failover delay: one week. */
+/** The maximum failover delay: one week. */
 export const MAX_REPLACE_AFTER_MS = 7 * 86_400_000;
 
-/** The largest rate error of one clock; two clocks can differ by twice that. */
+/** The maximum drift rate of one clock. Two clocks can differ by twice this rate. */
 const CLOCK_RATE_ERROR = 1 / 500;
-/** How late the engine or the watchdog may stop a task. */
+/** Safety margin for an engine or watchdog that stops a task late. */
 const KILL_SLACK_MS = 2_000;
 
-/** The lease of tasks that must never run twice; undefined for others. */
+/** Returns the lease duration for tasks that must never run twice, or undefined for other tasks. */
 export function ownLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | undefined {
   return onLeaseLost === "stop" ? (leaseMs ?? DEFAULT_OWN_LEASE_MS) : undefined;
 }
 
-/** After this many milliseconds without a heartbeat, no task of this template runs on the node; undefined without a lease. */
+/**
+ * Returns the time without a heartbeat after which no task of this template still runs on the node. Returns undefined
+ * if the template has no task lease.
+ */
 export function goneAfterMs(template: TaskTemplate): number | undefined {
   const leaseMs = ownLeaseMs(template);
   if (leaseMs === undefined) return undefined;

@@ -1,29 +1,33 @@
-// Questions about second copies of volumes. Pure.
+// Looks up volume replicas (second copies of a volume on another node), their lag, and stale volume data on nodes.
+// Pure.
 
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumeCopy } from "../model/volume-copy.ts";
 import type { State } from "../model/world.ts";
 
-/** The copy that a volume is part of. */
+/** Returns the volume replica that includes this volume. */
 export function copyOf({ volumeCopy }: State, id: VolumeId): VolumeCopy | undefined {
   if (volumeCopy.size === 0) return undefined;
   return volumeCopy.get(id) ?? [...volumeCopy.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
-/** Nodes with data of a volume that nothing uses: not its second copy. */
+/** Returns the nodes that hold stale data of a volume. The node with the volume replica is excluded. */
 export function oldCopiesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
   const { old = [] } = state.volumePin.get(id) ?? {};
   const copy = copyOf(state, id);
   return copy === undefined ? old : old.filter((nodeId) => nodeId !== copy.nodeId);
 }
 
-/** The node that has the data of the volumes of a copy now. */
+/** Returns the node that currently holds the primary data of the replicated volumes. */
 export function homeOf({ volumePin }: State, { volumeIds }: VolumeCopy): NodeId | undefined {
   return volumePin.get(volumeIds[0] ?? "")?.nodeIds[0];
 }
 
-/** How much is missing in a copy, in milliseconds before its volume was seen last; undefined if none is complete. */
+/**
+ * Returns how far a volume replica lags behind, measured up to the time when the primary node was last seen. Returns
+ * undefined if no sync has completed.
+ */
 export function lackMs(state: State, copy: VolumeCopy, nowMs: number): number | undefined {
   if (copy.atMs === undefined) return undefined;
   const { unseenSinceMs = nowMs } = state.nodeStatus.get(homeOf(state, copy) ?? "") ?? {};

@@ -1,4 +1,5 @@
-// Questions about data of volumes on its way to a node. Pure.
+// Derives facts about transfers of volume data to a node: which volumes are locked, still in use, or cannot be copied.
+// Pure.
 
 import { isPinnedVolume, type VolumeSpec } from "../model/service-spec.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
@@ -6,12 +7,12 @@ import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { isOver } from "./tasks.ts";
 
-/** A volume that no task may have on these nodes now. */
+/** A volume that no task may currently mount on these nodes. */
 export type HeldVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly why: string };
 
-/** The volumes whose data is being put in place. */
+/** Returns the volumes that are locked while a transfer puts their data in place. */
 export function heldVolumes({ volumeTransfer, volume, node }: State): readonly HeldVolume[] {
-  // asked for each placement, and most clusters move nothing
+  // Fast path: this runs for every placement, and most clusters have no transfers.
   if (volumeTransfer.size === 0) return [];
   return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isHeld }) =>
     isHeld !== true
@@ -26,12 +27,12 @@ export function heldVolumes({ volumeTransfer, volume, node }: State): readonly H
   );
 }
 
-/** The transfer that a volume is part of. */
+/** Returns the transfer that includes this volume. */
 export function transferOf({ volumeTransfer }: State, id: VolumeId): VolumeTransfer | undefined {
   return [...volumeTransfer.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
-/** Whether a task may still write to the volumes of a transfer, on a node that takes part in it. */
+/** Whether a task on the source or target node may still write to the volumes of a transfer. */
 export function isInUse(state: State, { volumeIds, from, to }: VolumeTransfer): boolean {
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
   return [...state.task.values()].some(
@@ -43,7 +44,7 @@ export function isInUse(state: State, { volumeIds, from, to }: VolumeTransfer): 
   );
 }
 
-/** Why davit cannot copy the data of a volume; undefined if it can. */
+/** Returns the reason why davit cannot copy a volume's data, or undefined if it can. */
 export function whyNotCopied(volume: VolumeSpec): string | undefined {
   const { driver, driverOpts } = volume;
   if (driver !== "local") return `its driver ${driver} keeps the data`;

@@ -1,4 +1,5 @@
-// Changes of certificate records: issued, failed, challenge started, removed. Pure.
+// Builds the state changes and events for a certificate that is issued, fails, starts an ACME challenge or is removed.
+// Pure.
 
 import type { Certificate } from "../model/certificate.ts";
 import type { Change, EventDraft } from "../model/records.ts";
@@ -13,10 +14,10 @@ type Drafted = {
   readonly result: undefined;
 };
 
-/** The certificate was issued. */
+/** Records an issued or renewed certificate. */
 export function issued(state: State, need: CertificateNeed, sealed: Sealed): Drafted {
   const before = state.certificate.get(need.name);
-  // a user may have added a certificate meanwhile
+  // A user may have added their own certificate in the meantime.
   if (before?.source === "own") return { changes: [], events: [], result: undefined };
   const record: Certificate = { ...fresh(before, need), ...sealed };
   const message = `certificate ${need.name} ${before?.sealedPem === undefined ? "issued" : "renewed"} by ${sealed.issuer ?? "its authority"}`;
@@ -27,10 +28,13 @@ export function issued(state: State, need: CertificateNeed, sealed: Sealed): Dra
   };
 }
 
-/** The longest wait that a server can ask for. */
+/** The maximum retry delay that a server can request. */
 const MAX_RETRY_MS = 7 * 86_400_000;
 
-/** The attempt failed. An existing certificate stays in use. Each further attempt waits longer, and at least `waitMs` if the server asked for it. */
+/**
+ * Records a failed attempt. An existing certificate stays in use. The retry delay grows with each failure and is at
+ * least `waitMs`, the delay that the server requested.
+ */
 export function failed(state: State, need: CertificateNeed, reason: string, nowMs: number, waitMs = 0): Drafted {
   const before = state.certificate.get(need.name);
   if (before?.source === "own") return { changes: [], events: [], result: undefined };
@@ -48,7 +52,7 @@ export function failed(state: State, need: CertificateNeed, reason: string, nowM
   };
 }
 
-/** A challenge started: every node now answers the certificate authority. */
+/** Records a started ACME challenge, so that every node can answer the certificate authority. */
 export function proving(
   state: State,
   need: CertificateNeed,
@@ -75,7 +79,10 @@ export function forgotten(state: State, certificates: readonly Certificate[]): D
   };
 }
 
-/** Whether a change matters for certificates. */
+/**
+ * Classifies a certificate record as requested by a user ("asked"), supplied by a user ("own"), issued ("had") or not
+ * yet issued ("wanted").
+ */
 export function certificateKeyOf({ isAsked, source, sealedPem }: Certificate): "asked" | "own" | "had" | "wanted" {
   if (isAsked === true) return "asked";
   return source === "own" ? "own" : sealedPem === undefined ? "wanted" : "had";
@@ -85,7 +92,10 @@ function fresh(before: Certificate | undefined, { name, source }: CertificateNee
   return { id: name, index: (before?.index ?? 0) + 1, source, hosts: [name] };
 }
 
-/** Keeps the certificate that is in use and its source: one from another source is better than none. */
+/**
+ * Returns the next record, keeping the certificate in use and its source. A certificate from another source is better
+ * than none.
+ */
 function kept(before: Certificate | undefined, need: CertificateNeed): Certificate {
   if (before?.sealedPem === undefined) return fresh(before, need);
   const {

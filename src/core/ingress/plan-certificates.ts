@@ -1,5 +1,5 @@
-// Decides which certificates the cluster needs, and which to get, renew or delete now. The names come from the ingress routes of services.
-// Certificates of users are never changed. Pure.
+// Decides which certificates the cluster needs, and which to obtain, renew or delete now. The host names come from the
+// ingress routes of services. Certificates supplied by users are never changed. Pure.
 
 import { type Certificate } from "../model/certificate.ts";
 import { isPublicName } from "../model/ingress.ts";
@@ -8,23 +8,29 @@ import { type State, versionKey } from "../model/world.ts";
 export type CertificateNeed = { readonly name: string; readonly source: "acme" | "internal" };
 
 export type CertificatePlan = {
-  /** In this order: the cluster's own CA first, because it is instant. */
+  /** Certificates to obtain, in order. Those from the cluster's own CA come first, because it issues them instantly. */
   readonly get: readonly CertificateNeed[];
   readonly forget: readonly Certificate[];
-  /** When to check again; undefined: only after a change. */
+  /** The time of the next check. If undefined, the next check follows a change. */
   readonly nextMs: number | undefined;
 };
 
 const MINUTE_MS = 60_000;
-/** Waits after failures in a row. Public servers allow five failures per name and hour. */
+/** Retry delays after consecutive failures. Public servers allow five failures per name and hour. */
 const RETRY_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS);
-/** A certificate is renewed after this part of its lifetime: a third is left. Jitter makes it up to a twentieth earlier. */
+/**
+ * A certificate is renewed after this fraction of its lifetime. Jitter moves the renewal earlier by up to a twentieth
+ * of the lifetime.
+ */
 const RENEW_AT = 2 / 3;
 const JITTER = 1 / 20;
-/** The latest renewal, whatever the authority suggests: a tenth is left for attempts that fail. */
+/**
+ * The latest renewal point, regardless of the authority's suggestion. It leaves a tenth of the lifetime for failed
+ * attempts.
+ */
 const LATEST = 9 / 10;
 
-/** The certificates that routes need, by name, without those of users. */
+/** Returns the certificates that routes need, by host name, excluding those supplied by users. */
 export function neededCertificates(state: State): ReadonlyMap<string, CertificateNeed> {
   const needs = new Map<string, CertificateNeed>();
   for (const service of state.service.values()) {
@@ -32,17 +38,20 @@ export function neededCertificates(state: State): ReadonlyMap<string, Certificat
     for (const { host, tls } of spec?.ingress ?? []) {
       if (tls !== "auto" && tls !== "internal") continue;
       const source = tls === "auto" && isPublicName(host) ? "acme" : "internal";
-      // if two routes of one host differ, a public authority satisfies both
+      // If two routes of one host request different sources, a public authority satisfies both.
       if (needs.get(host)?.source !== "acme") needs.set(host, { name: host, source });
     }
   }
   return needs;
 }
 
-/** When the authority suggests to renew a certificate; undefined if it does not. */
+/** Returns the renewal window that the authority suggests for a certificate, if any. */
 export type AdviceOf = (record: Certificate) => { readonly fromMs: number; readonly untilMs: number } | undefined;
 
-/** `unitOf`: a fixed number from 0 to 1 for each name, so that certificates of one day are not all renewed in one minute. */
+/**
+ * `jitterOf` returns a fixed number from 0 to 1 for each name, so that certificates issued on the same day are not all
+ * renewed in the same minute.
+ */
 export function planCertificates(
   state: State,
   nowMs: number,
@@ -63,7 +72,7 @@ export function planCertificates(
   return { get: due, forget, nextMs };
 }
 
-/** When to get a certificate, in milliseconds; 0 for now. */
+/** Returns the time at which to obtain a certificate, in milliseconds. 0 means now. */
 function dueAt(record: Certificate | undefined, need: CertificateNeed, unit: number, adviceOf: AdviceOf): number {
   if (record === undefined || record.isAsked === true) return 0;
   const retryMs = record.nextTryAtMs ?? 0;
@@ -75,12 +84,12 @@ function dueAt(record: Certificate | undefined, need: CertificateNeed, unit: num
   return Math.max(Math.min(advisedMs ?? renewalAt(notBeforeMs, notAfterMs, unit), latestMs), retryMs);
 }
 
-/** When a certificate is renewed. */
+/** Returns the default renewal time of a certificate. */
 export function renewalAt(notBeforeMs: number, notAfterMs: number, unit: number): number {
   return notBeforeMs + (notAfterMs - notBeforeMs) * (RENEW_AT - JITTER * unit);
 }
 
-/** The wait after this number of failures in a row, in milliseconds. */
+/** Returns the retry delay after a number of consecutive failures. */
 export function retryAfter(failures: number): number {
   return RETRY_MS[Math.min(failures, RETRY_MS.length) - 1] ?? MINUTE_MS;
 }

@@ -1,32 +1,35 @@
-// The coordinator's side of node leases: which nodes are connected, silent or lost. While more than half of them are silent at once, failover is
-// suspended and none counts as lost. All times are boot-time milliseconds of the coordinator's machine. The table belongs to the caller, and a
-// heartbeat changes one row of it: a thousand nodes send five hundred a second. Otherwise pure.
-//
-// Here a lease starts when a heartbeat is RECEIVED. The agent's own lease starts when it SENT that heartbeat, which is earlier. So the agent's ends
-// first (Gray and Cheriton, 1989). After a start, a resume or a stall of the coordinator every node gets a full lease again.
+// Tracks node leases in the coordinator and decides which nodes are ready, silent or lost. While more than half of the
+// nodes are silent, failover is suspended and no node counts as lost. A lease starts here when a heartbeat is received,
+// but on the agent when it was sent, so the agent's lease expires first (Gray and Cheriton, 1989). After the
+// coordinator starts, resumes or stalls, every node gets a full lease again. All times are milliseconds on the
+// coordinator's boot clock. The functions are pure, except that they update single rows of the caller's table in place,
+// because a thousand nodes send 500 heartbeats per second.
 
 import type { NodeId } from "../model/ids.ts";
 import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "../model/lease.ts";
 import type { Presence } from "../model/world.ts";
 
-/** After this silence a node is tried through another node, so that the result is there when the lease ends. */
+/**
+ * After this much silence a node is probed through another node, so that the result is available when the lease
+ * expires.
+ */
 export const INDIRECT_PROBE_AFTER_MS = HEARTBEAT_INTERVAL_MS * 1.5;
 /**
- * Silence that counts towards suspending failover. Nodes that disconnect together must count together, although their last heartbeats
- * differ by up to one interval.
+ * A node that is silent for this long counts towards suspending failover. Nodes that disconnect together must be
+ * counted together, although their last heartbeats differ by up to one interval.
  */
 export const MASS_SILENCE_MS = HEARTBEAT_INTERVAL_MS * 1.75;
-/** An indirect probe that has not finished this long after the end of the lease counts as failed. */
+/** An indirect probe that has not finished this long after the lease expired counts as failed. */
 export const INDIRECT_PROBE_GRACE_MS = 1_000;
 
 export type IndirectProbe = "none" | "pending" | "failed";
 
 export type NodeLease = {
   readonly receivedMs: number;
-  /** The node sent a heartbeat since the coordinator started, and its session is open. */
+  /** The node has sent a heartbeat since the coordinator started, and its session is open. */
   readonly inContact: boolean;
   readonly indirectProbe: IndirectProbe;
-  /** The node has not been heard since it joined, or since the coordinator started, stalled or resumed failover. */
+  /** The node has sent no heartbeat since it joined, or since the coordinator started, stalled or resumed failover. */
   readonly isConnecting?: true;
 };
 
@@ -39,36 +42,36 @@ export type LeaseTable = {
 export type LeaseTick = {
   readonly table: LeaseTable;
   readonly presence: ReadonlyMap<NodeId, Presence>;
-  /** Silent nodes that should be tried through another node now. */
+  /** Silent nodes that are due for a probe through another node. */
   readonly toProbe: readonly NodeId[];
-  /** Nodes that may connect for the first time any moment, until one lease has passed. */
+  /** Nodes whose first heartbeat is still expected. A node stays in this set for at most one lease duration. */
   readonly connecting: ReadonlySet<NodeId>;
 };
 
-/** Creates the table when a coordinator starts, restores or resumes: every node gets a full lease. */
+/** Creates the lease table when a coordinator starts, restores or resumes. Every node gets a full lease. */
 export function startLeases(nodeIds: Iterable<NodeId>, bootMs: number): LeaseTable {
   const nodes = new Map<NodeId, NodeLease>();
   for (const id of nodeIds) nodes.set(id, fresh(bootMs));
   return { nodes, failoverSuspended: false, tickedMs: bootMs };
 }
 
-/** A full lease without contact. The node gets no new tasks until its first heartbeat. */
+/** Returns a full lease for a node that is not connected yet. The node gets no new tasks until its first heartbeat. */
 function fresh(bootMs: number): NodeLease {
   return { receivedMs: bootMs, inContact: false, indirectProbe: "none", isConnecting: true };
 }
 
-/** A heartbeat arrived: the lease starts again. */
+/** Renews a node's lease after a heartbeat. */
 export function heartbeatReceived(table: LeaseTable, id: NodeId, bootMs: number): LeaseTable {
   return withNode(table, id, { receivedMs: bootMs, inContact: true, indirectProbe: "none" });
 }
 
-/** The session ended. The lease continues, but the node gets no new tasks until it reconnects. */
+/** Records that a node's session has ended. The lease continues, but the node gets no new tasks until it reconnects. */
 export function contactLost(table: LeaseTable, id: NodeId): LeaseTable {
   const lease = table.nodes.get(id);
   return lease === undefined ? table : withNode(table, id, { ...lease, inContact: false });
 }
 
-/** The node could not be reached through another node either. */
+/** Records that a node could not be reached through another node either. */
 export function indirectProbeFailed(table: LeaseTable, id: NodeId): LeaseTable {
   const lease = table.nodes.get(id);
   return lease?.indirectProbe === "pending" ? withNode(table, id, { ...lease, indirectProbe: "failed" }) : table;
@@ -79,14 +82,18 @@ function withNode(table: LeaseTable, id: NodeId, lease: NodeLease): LeaseTable {
   return table;
 }
 
-/** After a gap this long the process was suspended or stalled, and may have missed heartbeats. */
+/**
+ * Whether the gap since the last tick shows that the process was suspended or stalled. It may then have missed
+ * heartbeats.
+ */
 function isStalled({ tickedMs }: LeaseTable, bootMs: number): boolean {
   return bootMs - tickedMs > HEARTBEAT_INTERVAL_MS;
 }
 
 /**
- * Updates the state of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a full lease again. `known`:
- * nodes that count, in any order; `dead`: nodes that an operator confirmed dead, which do not count as silent.
+ * Updates the presence of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a
+ * full lease again. `nodeIds` lists the nodes to track, in any order. `dead` holds the nodes that an operator confirmed
+ * dead; they do not count as silent.
  */
 export function tickLeases(
   before: LeaseTable,
@@ -120,8 +127,8 @@ export function tickLeases(
 }
 
 /**
- * How long a node has been silent, in milliseconds; 0 for an unknown node. At most `everyMs`, the interval between ticks, counts since the
- * last tick: a longer gap may be a stall, in which no heartbeat could arrive.
+ * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. At most one tick interval counts
+ * since the last tick, because a longer gap may be a stall in which no heartbeat could arrive.
  */
 export function silenceOf({ nodes, tickedMs }: LeaseTable, id: NodeId, bootMs: number, everyMs: number): number {
   const receivedMs = nodes.get(id)?.receivedMs;

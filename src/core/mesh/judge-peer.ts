@@ -1,38 +1,38 @@
-// Evaluates a node's measurements of its connection to another node. Each problem has a hint. Pure.
+// Evaluates a node's measurements of its mesh connection to another node, and gives a hint for each problem. Pure.
 
-/** Measurements of one agent towards one peer. */
+/** One agent's measurements of its connection to one peer. */
 export type PeerMeasurement = {
   readonly nodeId: string;
   readonly name: string;
-  /** The peer's endpoint: "192.0.2.7:51820". */
+  /** The peer's endpoint, such as "192.0.2.7:51820". */
   readonly endpoint: string;
   readonly encryption: "wireguard" | "off";
-  /** Absent if the peer's agent has not reported its key yet. */
+  /** False if the peer's agent has not reported its WireGuard key yet. */
   readonly hasKey: boolean;
-  /** Seconds since the last handshake; absent if there was none, or without encryption. */
+  /** Seconds since the last handshake. Absent if there was none or encryption is off. */
   readonly handshakeAgoS?: number;
-  /** Whether the peer's host answers a ping outside of the mesh; absent if this could not be tried. */
+  /** Whether the peer's host answers a ping outside the mesh. Absent if this could not be tried. */
   readonly hostAnswers?: boolean;
-  /** Small packets through the mesh: how many were sent and returned, and the median round trip. */
+  /** Small packets through the mesh: the number sent, the number that came back, and the median round-trip time. */
   readonly small: { readonly sent: number; readonly back: number; readonly medianMs?: number };
-  /** The same for the largest packets that the link carries. */
+  /** The same counts for the largest packets that the link supports. */
   readonly full: { readonly sent: number; readonly back: number; readonly bytes: number };
-  /** One TCP connection, one way; absent if it failed or was not tried. */
+  /** One-way throughput of a single TCP connection. Absent if the measurement failed or was not tried. */
   readonly bitsPerSecond?: number;
 };
 
 export type PeerVerdict = {
   readonly verdict: "good" | "poor" | "bad";
-  /** Empty when good. */
+  /** Empty if the connection is good. */
   readonly problem: string;
   readonly wayOut: string;
 };
 
 const GOOD: PeerVerdict = { verdict: "good", problem: "", wayOut: "" };
-/** The share of small packets that may be lost before it is reported. */
+/** Loss of small packets is reported only above this fraction. */
 const BORNE_LOSS = 0.1;
 
-/** Describes the connection from a node to a peer in one sentence. */
+/** Rates the connection from a node to a peer, and describes any problem in one sentence. */
 export function judgePeer(from: string, measured: PeerMeasurement): PeerVerdict {
   const { small, full, name } = measured;
   if (small.back === 0) return judgeSilence(from, measured);

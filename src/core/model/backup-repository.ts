@@ -1,7 +1,8 @@
-// Where backups of volumes go, as users write it: a directory of the volume's own node or of another one, an SFTP server, or an S3 bucket. Pure.
+// Parses the destination of volume backups: a directory on the volume's node or on another node, an SFTP server, or an
+// S3 bucket. Pure.
 
 export type BackupRepository =
-  /** On the node that has the volume: something that is mounted there. */
+  /** A directory on the node that has the volume, such as a mount point. */
   | { readonly kind: "directory"; readonly path: string }
   | { readonly kind: "node"; readonly node: string; readonly path: string }
   | {
@@ -11,12 +12,12 @@ export type BackupRepository =
       readonly port?: number;
       readonly path: string;
     }
-  /** As restic has it: "s3:https://host/bucket/folder". */
+  /** In restic's syntax: "s3:https://host/bucket/folder". */
   | { readonly kind: "s3"; readonly url: string };
 
 const PATH = String.raw`(/[^\p{Cc}]*)`;
 const DIRECTORY = new RegExp(`^${PATH}$`, "u");
-/** Two slashes begin the host of an address. */
+/** Matches NODE:/PATH. Two slashes after the colon would be a URL instead. */
 const NODE = new RegExp(`^([a-zA-Z0-9][a-zA-Z0-9_.-]*):(?!//)${PATH}$`, "u");
 const USER_AND_HOST = String.raw`(?:([a-zA-Z0-9_][a-zA-Z0-9_.-]*)@)?([a-zA-Z0-9][a-zA-Z0-9.-]*)`;
 const SFTP = new RegExp(`^sftp:${USER_AND_HOST}:${PATH}$`, "u");
@@ -26,7 +27,7 @@ const S3 = /^s3:(?:https?:\/\/)?[a-zA-Z0-9][a-zA-Z0-9.-]*(?::\d{1,5})?\/[^\s\p{C
 export const REPOSITORY_FORMS =
   "/PATH, NODE:/PATH, sftp:USER@HOST:/PATH, sftp://USER@HOST:PORT//PATH or s3:https://HOST/BUCKET";
 
-/** Undefined for what is none of the forms. */
+/** Returns undefined if the text matches none of the supported forms. */
 export function parseRepository(text: string): BackupRepository | undefined {
   if (text.split("/").includes("..")) return undefined;
   if (text.startsWith("s3:")) return S3.test(text) ? { kind: "s3", url: withoutEnd(text) } : undefined;

@@ -1,34 +1,35 @@
-// What a backup of the coordinator is made of, and whether one is whole: a manifest names every file with its size and hash. Pure.
+// Defines the manifest of a coordinator backup, which lists every file with its size and hash, and verifies a backup
+// against it. Pure.
 
 import { DavitError } from "./errors.ts";
 
-/** The newest form of backups that this davit writes and reads. */
+/** The newest backup format that this version of davit writes and reads. */
 export const BACKUP_FORMAT = 1;
 export const MANIFEST_NAME = "backup.json";
-/** Without any of these no coordinator starts. */
+/** A coordinator cannot start without these files. */
 const NEEDED = ["davit.db", "secret.key"];
 
 export type BackupManifest = {
   readonly format: number;
-  /** Version of the davit that wrote it: an older one may not know its database. */
+  /** The version of davit that wrote the backup. An older version may not be able to read its database. */
   readonly davitVersion: string;
   /** ISO 8601. */
   readonly createdAt: string;
   readonly clusterId: string;
-  /** Start of the coordinator that it was made in, and the last change that is in it. */
+  /** The coordinator's epoch at the time of the backup, and the last revision that the backup contains. */
   readonly epoch: number;
   readonly revision: number;
   readonly files: Readonly<Record<string, BackedUpFile>>;
-  /** Options that the coordinator was started with, such as --listen; absent in backups of before. */
+  /** The coordinator's start options, such as --listen. Absent in older backups. */
   readonly options?: Readonly<Record<string, string>>;
 };
 
-/** An archive of all of it, and what it says of itself. */
+/** A complete backup archive and its manifest. */
 export type PackedBackup = { readonly manifest: BackupManifest; readonly bytes: Uint8Array };
 
 export type BackedUpFile = { readonly sizeBytes: number; readonly sha256: string };
 
-/** Reads a manifest and holds the files that came with it against it. Throws `invalid_input`, which says what is wrong. */
+/** Parses the manifest and verifies the backup's files against it. Throws `invalid_input` with the reason. */
 export function checkBackup(
   manifestText: string | undefined,
   found: Readonly<Record<string, BackedUpFile>>,
@@ -57,7 +58,7 @@ function parseManifest(text: string): BackupManifest {
     const value = JSON.parse(text) as Partial<BackupManifest> | null;
     if (typeof value?.format === "number" && typeof value.files === "object") return value as BackupManifest;
   } catch {
-    // as every other text that is no manifest
+    // invalid JSON gets the same error as any other invalid manifest, below
   }
   throw notWhole(`${MANIFEST_NAME} does not come from davit`);
 }

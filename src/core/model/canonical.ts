@@ -1,7 +1,7 @@
-// When two plain values mean the same. The order of keys does not count, and a key without a value is as good as absent. Equal values have
-// the same text here, and so the same hash. Pure.
+// Compares and serialises JSON-like values, ignoring key order and undefined members. Equal values get the same text,
+// and therefore the same hash. Pure.
 
-/** JSON with the keys of every object sorted; undefined members are left out, as JSON does. */
+/** Returns JSON with the keys of every object sorted. Undefined members are omitted, as in JSON.stringify. */
 export function canonicalJson(value: unknown): string {
   return JSON.stringify(sorted(value));
 }
@@ -14,7 +14,7 @@ function sorted(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, member]) => [key, sorted(member)]));
 }
 
-/** Deep equality of JSON-like values. */
+/** Compares two JSON-like values deeply. */
 export function isSame(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;

@@ -1,35 +1,41 @@
-// The records of certificates: of host names, of the accounts that they come by, and of the cluster's own authority. Private keys are sealed.
-// Times are wall-clock milliseconds since 1970. Pure.
+// Defines the records for host certificates, ACME accounts and the cluster's own CA. Private keys are stored encrypted
+// ("sealed"). Times are wall-clock milliseconds since 1970. Pure.
 
 /**
- * What a host name is served with. Key: the host, or the name that its user gave it. `own` ones are written by the API's commands, the others
- * by the certificate loop.
+ * A TLS certificate for ingress hosts. Key: the host name, or the name that the user chose. API commands write
+ * certificates with the source `own`; the certificate loop writes the others.
  */
 export type Certificate = {
   readonly id: string;
   readonly index: number;
   readonly source: "acme" | "internal" | "own";
-  /** Names that it is good for. */
+  /** The host names that the certificate is valid for. */
   readonly hosts: readonly string[];
-  /** PEM of the certificate, its chain and its key, sealed; absent until there is one. */
+  /** Encrypted PEM of the certificate, its chain and its key. Absent until the certificate is issued. */
   readonly sealedPem?: string;
   readonly issuer?: string;
   readonly notBeforeMs?: number;
   readonly notAfterMs?: number;
-  /** What an authority asks for while it looks, over HTTP. */
+  /** Pending HTTP-01 challenges, which the ACME server requests during validation. */
   readonly challenges?: readonly { readonly token: string; readonly answer: string }[];
-  /** How often in a row it could not be had; why; and when it is tried again. */
+  /**
+   * The number of consecutive failures to issue it. `trouble` is the last error, and `nextTryAtMs` the time of the next
+   * retry.
+   */
   readonly failures?: number;
   readonly trouble?: string;
   readonly nextTryAtMs?: number;
-  /** Its user wants a new one now. */
+  /** The user has requested an immediate renewal. */
   readonly isAsked?: true;
 };
 
 /** An account with an ACME server. Key: the URL of its directory. Written by the certificate loop. */
 export type AcmeAccount = { readonly id: string; readonly url: string; readonly sealedKey: string };
 
-/** The cluster's own certificate authority. One record, key "internal". Written by the certificate loop. */
+/**
+ * The cluster's own certificate authority (CA). There is one record, with the key "internal". Written by the
+ * certificate loop.
+ */
 export type Authority = {
   readonly id: string;
   readonly certificatePem: string;

@@ -1,22 +1,26 @@
-// Domain errors: a stable code, a sentence of what failed and why, and a way out. The API shows them as problem+json,
-// the command line as two lines. Codes are part of the interface: add, never rename.
+// Defines davit's errors. Each has a stable code, a message that says what failed and why, and a hint. The API returns
+// them as problem+json, and the CLI prints them as two lines. Codes are part of the public interface: add new ones, but
+// never rename one.
 
 import type { ErrorCode, ErrorKind } from "../../contract/words.ts";
 
 export type { ErrorCode, ErrorKind } from "../../contract/words.ts";
 
-/** One fault among several, with where it is: in a file, and which key, preflight check or service it is about. */
+/**
+ * One of several problems in an error. `at` is its position in a file; `where` names the key, preflight check or
+ * service.
+ */
 export type ErrorDetail = {
   readonly at?: { readonly file: string; readonly line: number; readonly column: number };
   readonly where?: string;
   readonly kind?: ErrorKind;
-  /** Of kind `already_node`: its name. */
+  /** The node's name, if `kind` is `already_node`. */
   readonly node?: string;
   readonly message: string;
   readonly wayOut?: string;
 };
 
-/** An error that a person can act on. `message` reads "verb object: reason"; `wayOut` says what to do. */
+/** An error that a user can act on. `message` has the form "verb object: reason", and the hint says what to do. */
 export class DavitError extends Error {
   override readonly name = "DavitError";
   readonly code: ErrorCode;
@@ -42,21 +46,24 @@ export class DavitError extends Error {
   }
 }
 
-/** A full disk: nothing of the change was written, and everything else goes on. */
+/** Thrown when the disk is full. No part of the change was written, and the process keeps running. */
 export class DiskFullError extends DavitError {
   constructor(message: string, options: { readonly wayOut?: string; readonly cause?: unknown } = {}) {
     super("storage_failed", message, options);
   }
 }
 
-/** For answers as JSON: what `wayOut` says is called `hint` there, and has its first name too, which programs may read. */
+/**
+ * Adds the field `hint` to a JSON response. The same text stays under its old name `wayOut`, because programs may still
+ * read that.
+ */
 export function withHint<Fields extends { readonly wayOut?: string | undefined }>(
   fields: Fields,
 ): Fields & { readonly hint?: string } {
   return fields.wayOut === undefined ? fields : { ...fields, hint: fields.wayOut };
 }
 
-/** The text of anything thrown, for messages and logs. */
+/** Returns the message of any thrown value, for error messages and logs. */
 export function reasonOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }

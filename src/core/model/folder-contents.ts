@@ -1,33 +1,37 @@
-// The files of a folder as one text that travels like a config, in parts if it is long: what is in the folder, with permissions, and links as they
-// are written. So nothing outside of the folder comes along, and a link that leads nowhere does so in the container too. Pure.
+// Encodes a folder's files as one JSON text, which is sent to nodes like a config, in chunks if it is long. Permissions
+// are kept and symlinks are not followed. So no file outside the folder is included, and a dangling link also dangles
+// in the container. Pure.
 
 import { canonicalJson } from "./canonical.ts";
 import { DavitError } from "./errors.ts";
 
-/** Owner and group as numbers, 0 unless given. */
+/** File mode, and numeric owner and group (default: 0). */
 type Owned = { readonly mode: number; readonly uid?: number; readonly gid?: number };
-/** `path` is relative to the folder, with / between its parts; of the folder itself it is FOLDER_ITSELF. */
+/** `path` is relative to the folder and uses / as separator. The folder itself has the path FOLDER_ROOT. */
 export type FolderEntry =
   | ({ readonly kind: "file"; readonly path: string; readonly data: string } & Owned)
   | ({ readonly kind: "directory"; readonly path: string } & Owned)
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
 export const FOLDER_ITSELF = ".";
-/** More files or bytes than that belong into an image or a volume. */
+/** Larger folders belong in an image or a volume. */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;
-/** Files, links and folders together, with the folder itself. */
+/** Limit for the total of files, links and directories, including the folder itself. */
 export const MAX_FOLDER_ENTRIES = 1_000;
 const MAX_PATH = 4_096;
 const MODES = 0o777;
 const MAX_OWNER = 4_294_967_294;
 
-/** The same folder is the same text, whatever the order of its entries. */
+/** Sorts the entries, so that the same folder always has the same encoding. */
 export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {
   return new TextEncoder().encode(canonicalJson(entries.toSorted((a, b) => (a.path < b.path ? -1 : 1))));
 }
 
-/** Entries by path, so that each folder stands before what is in it. Throws `invalid_input` for what is no folder, or leaves it. */
+/**
+ * Returns the entries sorted by path, so that each directory precedes its contents. Throws `invalid_input` if the data
+ * is invalid or a path leaves the folder.
+ */
 export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
   let value: unknown;
   try {

@@ -1,8 +1,11 @@
-// Names of volumes that stand for folders beside a Compose file. Pure.
+// Chooses names for the volumes that replace folders next to a Compose file. Pure.
 
 const HASH_CHARACTERS = 8;
 
-/** `wish`, unless another volume has that name: then with a part that only this folder has. `hash`: SHA-256 in hex. */
+/**
+ * Returns `preferredName`, with a hash of the folder appended if another volume has that name. `hash` returns SHA-256
+ * in hex.
+ */
 export function freeName(
   wish: string,
   folder: string,

@@ -1,11 +1,12 @@
-// Addresses that nobody has any more, and that nobody may be given yet. Pure.
+// Defines the record of a quarantined address: one that was released but must not be reused yet. Pure.
 
 /**
- * An address that was a task's or a service's, or a removed node's subnet: nobody else gets it as long as a node that was not removed may
- * have routes with it. Written by whatever takes it from its holder, dropped by the control loop. Key: the address, or the subnet.
+ * The former address of a task or service, or the subnet of a removed node. It is not reused while any node in the
+ * cluster may still have routes that contain it. Written by the code that releases the address, and deleted by the
+ * control loop. Key: the address or subnet.
  */
 export type FreedAddress = {
   readonly id: string;
-  /** The first routes without it; absent until the control loop has looked. */
+  /** The first generation of routes without this address. Absent until the control loop sets it. */
   readonly generation?: number;
 };

@@ -1,5 +1,5 @@
-// What a node tells a coordinator that starts from a backup, before it obeys it: whom it has obeyed, what it runs, and what it was told about the
-// cluster. Such a coordinator may have older data than the node. Data only.
+// Defines the report that a node sends to a coordinator restored from a backup, before it accepts that coordinator. The
+// node may have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
 
 import type { EpochChain } from "./lease.ts";
 import type { TaskStatus } from "./records.ts";
@@ -7,14 +7,17 @@ import type { RoutesSection } from "./routes.ts";
 import type { TaskWork } from "./work.ts";
 
 export type HeldReport = {
-  /** The starts of coordinators that it knows, oldest first. The last one is the newest that it has obeyed; empty if it never obeyed any. */
+  /**
+   * The coordinator epochs that the node has stored, oldest first. The last is the newest that it accepted. Empty if it
+   * never accepted a coordinator.
+   */
   readonly chain: EpochChain;
-  /** Another coordinator is connected and renews its lease. */
+  /** True if another coordinator is connected and renews the node's lease. */
   readonly isDriven: boolean;
   readonly tasks: readonly TaskWork[];
   readonly statuses: readonly TaskStatus[];
-  /** Without secrets. */
+  /** The node's routes, without secrets. */
   readonly routes: readonly RoutesSection[];
-  /** Names of the encrypted copies of the coordinator's state that it keeps. */
+  /** Names of the encrypted state backups that the node stores. */
   readonly copies: readonly string[];
 };

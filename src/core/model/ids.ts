@@ -1,5 +1,5 @@
-// Identifiers: 25 characters of base 36, branded by kind, so that a task's id cannot be passed where a node's is wanted.
-// Pure: randomness comes in as bytes or as a seed; the same seed and counter give the same id.
+// Defines and generates ids: 25 base-36 characters, branded by kind so that a task id cannot be passed as a node id.
+// Pure: the caller supplies random bytes or a seed, and the same seed and counter give the same id.
 
 declare const brand: unique symbol;
 
@@ -14,7 +14,7 @@ export type TokenId = Id<"token">;
 
 const ALPHABET = "0123456789abcdefghijklmnopqrstuvwxyz";
 export const ID_LENGTH = 25;
-/** 17 bytes hold more than the 129 bits that 25 base-36 digits can show. */
+/** 17 bytes hold more than the 129 bits that 25 base-36 digits can represent. */
 export const ID_BYTES = 17;
 
 const ID_PATTERN = /^[0-9a-z]{25}$/;
@@ -24,12 +24,12 @@ export function isId(text: string): boolean {
   return ID_PATTERN.test(text);
 }
 
-/** Brands a text as an id of a kind. The caller vouches that it is one: at an edge, check with `isId` first. */
+/** Casts a string to an id without checking it. Validate external input with `isId` first. */
 export function asId<Kind extends string>(text: string): Id<Kind> {
   return text as Id<Kind>;
 }
 
-/** An id from at least ID_BYTES random bytes. */
+/** Builds an id from at least ID_BYTES random bytes. */
 export function idFromBytes<Kind extends string>(bytes: Uint8Array): Id<Kind> {
   if (bytes.length < ID_BYTES) throw new RangeError(`an id needs ${ID_BYTES} random bytes, got ${bytes.length}`);
   let value = 0n;
@@ -42,16 +42,19 @@ export function idFromBytes<Kind extends string>(bytes: Uint8Array): Id<Kind> {
   return asId<Kind>(text);
 }
 
-/** Yields the next id of a kind; a planner is given one made from a seed, so that its output is a function of its input. */
+/** Returns the next id. The planner gets a seeded source, so that its output depends only on its input. */
 export type IdSource = <Kind extends string>() => Id<Kind>;
 
-/** An id source that is a pure function of `seed` (at least 128 random bits, in production, as text). */
+/** Creates an id source that depends only on `seed`. In production the seed contains at least 128 random bits. */
 export function idSourceFrom(seed: string): IdSource {
   let counter = 0;
   return <Kind extends string>() => idFromBytes<Kind>(spread(`${seed}/${counter++}`));
 }
 
-/** Spreads a text over ID_BYTES bytes with four independent 32-bit FNV-1a lanes, finalised as in MurmurHash3. Not cryptographic: ids are no secrets. */
+/**
+ * Hashes a text to ID_BYTES bytes with independent 32-bit FNV-1a lanes, finalised as in MurmurHash3. It is not
+ * cryptographic, because ids are not secret.
+ */
 function spread(text: string): Uint8Array {
   const bytes = new Uint8Array(ID_BYTES);
   for (let lane = 0; lane * 4 < ID_BYTES; lane++) {
@@ -65,5 +68,7 @@ function spread(text: string): Uint8Array {
   return bytes;
 }
 
-/** Wall-clock milliseconds since 1970, from the coordinator's clock; for showing and for delays, never for leases. */
+/**
+ * Wall-clock milliseconds since 1970, from the coordinator's clock. Use it for display and delays, never for leases.
+ */
 export type WallMs = number;

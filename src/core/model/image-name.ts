@@ -1,9 +1,11 @@
-// What an image may be called: the Compose loader and the API ask the same rule. Pure.
+// Validates image names. The Compose loader and the API share this rule. Pure.
 
 const IMAGE =
   /^(?:(?:[a-z0-9.-]+|\[[0-9a-f:]+\])(?::\d+)?\/)?[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*(?::\w[\w.-]{0,127})?(?:@[a-z0-9+._-]+:[0-9a-f]{32,})?$/i;
 
-/** A reference to an image: registry, path, tag, digest; only the registry, the tag and the digest may have capitals. */
+/**
+ * Whether the text is a valid image reference (registry, path, tag, digest). The path must not contain capital letters.
+ */
 export function isImageName(text: string): boolean {
   if (text.length > 1_024 || !IMAGE.test(text)) return false;
   const [name = ""] = text.split("@");

@@ -1,17 +1,21 @@
-// Images that the cluster stores itself, without a registry. Users call one by a name, which a later push may take over. Services get its reference,
-// which contains the digest of its manifest and so always means the same content. Pure.
+// Defines images that the cluster stores itself, without a registry. Users refer to an image by name, and a later push
+// may reassign that name. Services use its reference instead, which contains the manifest's digest and so always means
+// the same content. Pure.
 
-/** No such host can exist (RFC 6761), so no engine ever pulls these from somewhere else. */
+/** This host cannot exist (RFC 6761), so no engine ever pulls these images from a registry. */
 const PREFIX = "davit.invalid/";
-/** 128 bits of the digest: nobody finds other content for them, and the user's tag still fits beside them. */
+/**
+ * References contain 128 bits of the digest. That is enough to prevent forged content, and leaves room for the user's
+ * tag.
+ */
 const DIGEST_CHARS = 32;
 const MAX_TAG_CHARS = 128;
 const REFERENCE_END = /:[\w.-]+-([0-9a-f]{32})$/;
 
 export const DIGEST = /^sha256:[0-9a-f]{64}$/;
-/** Engines take about half as many. */
+/** Container engines accept only about half as many layers. */
 export const MAX_LAYERS = 256;
-/** Uncompressed. Images with large models have some tens of GiB. */
+/** Limit for the uncompressed size. Images with large models are tens of GiB. */
 export const MAX_IMAGE_BYTES = 128 * 1024 ** 3;
 
 /** An uncompressed layer, or the configuration of an image. */
@@ -20,24 +24,24 @@ export type ImageBlob = { readonly digest: string; readonly sizeBytes: number };
 export type ImageContent = {
   readonly config: ImageBlob;
   readonly layers: readonly ImageBlob[];
-  /** "linux/amd64" */
+  /** For example "linux/amd64". */
   readonly platform: string;
 };
 
 export type StoredImage = ImageContent & {
-  /** Stack and reference. */
+  /** Consists of the stack and the reference. */
   readonly id: string;
-  /** With its tag. */
+  /** The name, including its tag. */
   readonly name: string;
-  /** The name means this image only in this stack; absent: in all. */
+  /** The only stack in which the name refers to this image. If absent, the name applies in all stacks. */
   readonly stack?: string;
   readonly reference: string;
-  /** Of its manifest. */
+  /** The digest of the manifest. */
   readonly digest: string;
-  /** False once the name means another image, or none. */
+  /** False once the name has been reassigned or removed. */
   readonly isCurrent: boolean;
   readonly pushedAtMs: number;
-  /** Absent while a kept version of a service has it. */
+  /** Absent while a stored service version uses the image. */
   readonly unusedSinceMs?: number;
 };
 
@@ -45,12 +49,15 @@ export function isClusterImage(image: string): boolean {
   return image.startsWith(PREFIX);
 }
 
-/** What a Compose file means by `build` without `image`: the image that was last built for this service. */
+/**
+ * Returns the image name for a Compose service with `build` and no `image`. It refers to the last image built for that
+ * service.
+ */
 export function builtImageName(serviceName: string): string {
   return `${PREFIX}${pathPart(serviceName)}`;
 }
 
-/** One spelling for all that Docker takes as the same name. */
+/** Normalises an image name, so that names that Docker treats as equal have one spelling. */
 export function normalName(image: string): string {
   const name = isClusterImage(image)
     ? image.slice(PREFIX.length)
@@ -65,12 +72,14 @@ export function referenceOf(name: string, digest: string): string {
   return `${PREFIX}${path}:${tag}-${hexOf(digest).slice(0, DIGEST_CHARS)}`;
 }
 
-/** Whether a manifest with this digest is the one that a reference names. */
+/** Whether the reference names the manifest with this digest. */
 export function isDigestOf(reference: string, digest: string): boolean {
   return REFERENCE_END.exec(reference)?.[1] === hexOf(digest).slice(0, DIGEST_CHARS);
 }
 
-/** A reference as people read it: "shop_web:latest@0a1b2c3d4e5f". Other names stay as they are. */
+/**
+ * Shortens a stored image's reference for display: "shop_web:latest@0a1b2c3d4e5f". Other names are returned unchanged.
+ */
 export function shortReference(image: string): string {
   return isClusterImage(image) ? image.slice(PREFIX.length).replace(/-([0-9a-f]{12})[0-9a-f]{20}$/, "@$1") : image;
 }
@@ -90,7 +99,7 @@ export function hexOf(digest: string): string {
   return digest.slice(digest.indexOf(":") + 1);
 }
 
-/** Each blob once: an image may have the same layer twice. */
+/** Returns the image's blobs without duplicates. An image may contain the same layer twice. */
 export function blobsOf({ config, layers }: Omit<ImageContent, "platform">): readonly ImageBlob[] {
   return [...new Map([...layers, config].map((blob) => [blob.digest, blob])).values()];
 }
@@ -101,7 +110,10 @@ export function totalBytes(blobs: readonly ImageBlob[]): number {
 
 export const MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
 
-/** The OCI manifest, with uncompressed layers, so that it is the same whichever engine saved the image. References depend on each byte of it. */
+/**
+ * Builds the OCI manifest. Layers are uncompressed, so it is the same whichever engine saved the image. Changing any
+ * byte of it changes the references.
+ */
 export function manifestOf({ config, layers }: ImageContent): string {
   const described = (mediaType: string, { digest, sizeBytes }: ImageBlob): object => ({
     mediaType,

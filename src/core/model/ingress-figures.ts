@@ -1,14 +1,14 @@
-// What the ingress of a node counts of a service, and how nodes' figures are summed. Counts only grow, over reloads of the proxy and restarts
-// of the agent; they begin anew with the service's first route. Pure.
+// Adds up the traffic statistics that each node's ingress proxy collects for a service. Counters keep growing across
+// proxy reloads and agent restarts. They start at zero when the service gets its first route. Pure.
 
 import type { IngressFigures } from "../../contract/ingress.ts";
 
 export type { IngressFigures } from "../../contract/ingress.ts";
 
-/** What only grows since the service has routes on the node. */
+/** The counters that only increase while the service has routes on the node. */
 export type IngressCounts = Omit<IngressFigures, "open" | "firstByteMs" | "tookMs">;
 
-/** Figures of one node, by service. */
+/** One node's traffic statistics, by service. */
 export type NodeIngressFigures = readonly { readonly serviceId: string; readonly figures: IngressFigures }[];
 
 export const NO_FIGURES: IngressFigures = {
@@ -25,18 +25,21 @@ export const NO_FIGURES: IngressFigures = {
   tookMs: 0,
 };
 
-/** Counts of both together. */
+/** Adds two sets of counters. */
 export function addCounts(a: IngressCounts, b: IngressCounts): IngressCounts {
   return eachOf(a, b, (one, other) => one + other);
 }
 
-/** What came since `before`; a count that is lower than then began anew, and is all new. */
+/**
+ * Returns the increase since `before`. If the counters are lower than before, they were reset, and their whole value is
+ * the increase.
+ */
 export function countsSince(now: IngressCounts, before: IngressCounts): IngressCounts {
   const isAnew = now.requests < before.requests || now.bytesIn < before.bytesIn || now.bytesOut < before.bytesOut;
   return isAnew ? now : eachOf(now, before, (one, other) => Math.max(0, one - other));
 }
 
-/** Of several nodes or backends: counts summed, means weighed by requests. */
+/** Combines the statistics of several nodes or backends: sums the counters and weights the mean times by requests. */
 export function sumFigures(all: readonly IngressFigures[]): IngressFigures {
   const asked = all.reduce((sum, { requests }) => sum + requests, 0);
   const mean = (of: (figures: IngressFigures) => number): number =>

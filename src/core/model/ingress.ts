@@ -1,5 +1,5 @@
-// What a service asks of the cluster's HTTP door: hosts and paths that lead to a port of its containers, and how they are served. Outside the
-// template: a change here replaces no task. Absent options are the default. Pure.
+// Validates and inspects ingress routes, which map a host and path to a port of a service's containers. Routes are not
+// part of the task template, so changing them replaces no task. Absent options have their default value. Pure.
 
 import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts";
 
@@ -7,21 +7,24 @@ export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ing
 
 export const DEFAULT_RESPONSE_TIMEOUT_MS = 60_000;
 export const DEFAULT_TUNNEL_TIMEOUT_MS = 3_600_000;
-/** Statuses that the proxy itself answers with, and that may have a page. */
+/** Statuses that the proxy generates itself. Each can have a custom error page. */
 export const ERROR_PAGE_STATUSES: readonly string[] = ["400", "403", "408", "413", "429", "500", "502", "503", "504"];
-/** Pages are part of the proxy's settings: a logo belongs elsewhere. */
+/** Pages are embedded in the proxy's configuration, so larger content such as a logo must be served elsewhere. */
 export const MAX_PAGE_BYTES = 8_192;
 export const MAX_ROUTES_PER_SERVICE = 100;
 
 const MAX_HOST = 253;
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/;
-/** A path as clients send it: no query, no escapes that could be read twice, no dot segments. */
+/**
+ * A literal request path without a query or percent escapes, which could be decoded twice. DOT_SEGMENT checks for dot
+ * segments.
+ */
 const PATH = /^(\/[A-Za-z0-9._~!$&()+,;=:@-]+)+$|^\/$/;
 const DOTS = /(^|\/)\.{1,2}(\/|$)/;
-/** Names that no public authority may vouch for (RFC 2606, 6761, 6762, 8375, and the reserved `internal`). */
+/** Names for which no public CA may issue a certificate (RFC 2606, 6761, 6762, 8375, and the reserved `internal`). */
 const PRIVATE = /(^|\.)(localhost|local|internal|intranet|lan|home\.arpa|test|example|invalid|onion)$/;
 
-/** What is wrong with a host, in words; undefined when nothing is. */
+/** Returns an error message if the host name is invalid, otherwise undefined. */
 export function hostProblem(host: string): string | undefined {
   const shown = host.length > 60 ? `${host.slice(0, 60)}…` : host;
   if (host === "") return "is empty: write shop.example.com";
@@ -44,7 +47,7 @@ export function hostProblem(host: string): string | undefined {
   return undefined;
 }
 
-/** What is wrong with a path, in words. */
+/** Returns an error message if the path is invalid, otherwise undefined. */
 export function pathProblem(path: string): string | undefined {
   const shown = path.length > 60 ? `${path.slice(0, 60)}…` : path;
   if (path.length > 1_024) return `'${shown}' has ${path.length} characters: at most 1024`;
@@ -57,18 +60,18 @@ export function pathProblem(path: string): string | undefined {
 
 const ADDRESSES = /^(\d{1,3}\.){3}\d{1,3}(\/\d{1,2})?$/;
 const HEADER = /^[A-Za-z0-9_-]{1,128}$/;
-/** Headers that the proxy itself lives by. */
+/** Headers that the proxy depends on, so users may not set them. */
 const OWN_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
-/** What crypt(3) makes, not the words that went in: $5$, $6$, $y$, $2b$ and their like. */
+/** A password hash from crypt(3), such as $5$, $6$, $y$ or $2b$. Plain passwords do not match. */
 const CRYPT = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
 const USER = /^[^\s:'\p{Cc}]{1,64}$/u;
-// eslint-disable-next-line no-control-regex -- these are what is looked for
+// eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL = /[\u0000-\u0008\u000a-\u001f\u007f]/;
 const MAX_DAY_MS = 86_400_000;
-/** The proxy counts milliseconds in 31 bits. */
+/** The proxy stores timeouts as 31-bit milliseconds. */
 const MAX_TUNNEL_MS = 24 * MAX_DAY_MS;
 
-/** What is wrong with the options of a route, in words. */
+/** Returns an error message for each invalid option of a route. */
 export function optionsProblems(options: IngressOptions): readonly string[] {
   return [
     ...addressProblems("allow", options.allow),
@@ -91,7 +94,10 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
   ];
 }
 
-/** What a route that is led by SNI may ask for: everything else is about requests, which are not read. */
+/**
+ * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, which the
+ * proxy does not read there.
+ */
 const OF_TCP: ReadonlySet<string> = new Set([
   "protocol",
   "allow",
@@ -99,7 +105,7 @@ const OF_TCP: ReadonlySet<string> = new Set([
   "tunnelTimeoutMs",
 ] satisfies readonly (keyof IngressOptions)[]);
 
-/** What a route that is led by SNI cannot have, in words. */
+/** Returns an error message for each setting that a TCP route (routed by SNI) cannot have. */
 export function tcpProblems(route: IngressSpec): readonly string[] {
   if (route.protocol !== "tcp") return [];
   const others = Object.keys(optionsOf(route)).filter((key) => !OF_TCP.has(key));
@@ -112,7 +118,7 @@ export function tcpProblems(route: IngressSpec): readonly string[] {
   ];
 }
 
-/** A key as it is written in Compose files. */
+/** Converts an option's name to its key in Compose files. */
 function written(key: string): string {
   return key === "responseTimeoutMs"
     ? "timeout"
@@ -159,41 +165,47 @@ function pageProblems({ maintenancePage, errorPages }: IngressOptions): readonly
   ];
 }
 
-/** Whether a public authority may vouch for it: else `auto` means the cluster's own CA. */
+/** Whether a public CA may issue a certificate for the host. If not, TLS mode `auto` uses the cluster's own CA. */
 export function isPublicName(host: string): boolean {
   return host.includes(".") && !PRIVATE.test(host);
 }
 
-/** What no two routes of a cluster may have in common. */
+/** Returns the key (host and path) that must be unique among all routes of a cluster. */
 export function routeKey({ host, path }: Pick<IngressSpec, "host" | "path">): string {
   return `${host}${path === "/" ? "" : path}/`;
 }
 
-/** The name of the certificate that a route is served with; undefined without TLS. */
+/** Returns the name of the route's certificate, or undefined if TLS is off. */
 export function certificateName({ host, tls }: Pick<IngressSpec, "host" | "tls">): string | undefined {
   if (tls === "off") return undefined;
   return typeof tls === "string" ? host : tls.certificate;
 }
 
-/** Earlier releases stored error pages under any key, and a key becomes part of the proxy's settings: only statuses are kept. */
+/**
+ * Drops error pages whose key is not a supported status. Earlier releases stored any key, and keys become part of the
+ * proxy's configuration.
+ */
 export function withKnownPages(route: IngressSpec): IngressSpec {
   const pages = Object.entries(route.errorPages ?? {});
   const known = pages.filter(([status]) => ERROR_PAGE_STATUSES.includes(status));
   return known.length === pages.length ? route : { ...route, errorPages: Object.fromEntries(known) };
 }
 
-/** The options of a route that has any: a change of them reloads the proxy, a route without them comes and goes without. */
+/**
+ * Returns the route's options. Changing them reloads the proxy; a route without options is added and removed without a
+ * reload.
+ */
 export function optionsOf(route: IngressSpec): IngressOptions {
   const { host: _host, path: _path, port: _port, tls: _tls, plainHttp: _plain, ...options } = route;
   return options;
 }
 
-/** Whether nodes must reload their proxy for it. */
+/** Whether nodes must reload their proxy to apply the route. */
 export function needsReload(route: IngressSpec): boolean {
   return Object.keys(optionsOf(route)).length > 0;
 }
 
-/** What one label before the dot may be: whether a certificate for `pattern` is good for `host`. */
+/** Whether a certificate for `pattern` is valid for `host`. A wildcard matches exactly one label. */
 export function covers(pattern: string, host: string): boolean {
   if (pattern === host) return true;
   return pattern.startsWith("*.") && !host.startsWith("*.") && host.slice(host.indexOf(".")) === pattern.slice(1);

@@ -1,11 +1,12 @@
-// Checks of what the code itself promises. A failure is a bug of davit's, never a user's error: the process ends, and a restart reloads.
+// Defines assertions for davit's internal invariants. A failure is a bug in davit, never a user error: the process
+// exits and reloads its state when it restarts.
 
-/** Throws when something that must always hold does not. */
+/** Throws if the condition is false. */
 export function invariant(condition: boolean, message: string): asserts condition {
   if (!condition) throw new Error(`invariant broken: ${message}`);
 }
 
-/** Ends a switch over a union: a new member without a case is a type error. */
+/** Use this in the default case of a switch over a union, so that a missing case is a type error. */
 export function assertNever(value: never): never {
   throw new Error(`unexpected value: ${JSON.stringify(value)}`);
 }

@@ -1,4 +1,5 @@
-// Jobs: services that end. What is asked of one (part of its specification), one execution of it, and what the plan has answered so far. Pure.
+// Defines the records of jobs, which are services that run to completion: one record per run, and the planner's state
+// for each job. Pure.
 
 import type { JobSchedule } from "../../contract/service-spec.ts";
 import type { Id, NodeId, ServiceId } from "./ids.ts";
@@ -6,58 +7,69 @@ import type { Id, NodeId, ServiceId } from "./ids.ts";
 export type { JobSchedule, JobSpec, Overlap } from "../../contract/service-spec.ts";
 
 export const MAX_KEPT_RUNS = 100;
-/** Missed ticks are counted up to this number, which means as many or more: a calendar takes some 50 µs for each, and heartbeats wait meanwhile. */
+/**
+ * Counting of missed runs stops here, so this value means "at least this many". Each takes about 50 µs to calculate,
+ * which delays heartbeats.
+ */
 export const MAX_MISSED_COUNT = 1_000;
 
-/** The first tick of a schedule after a time (wall-clock milliseconds); undefined when there is none. Throws `invalid_input` in words. */
+/**
+ * Returns the schedule's first run time after `afterMs` (wall clock), or undefined if there is none. Throws
+ * `invalid_input` for an invalid schedule.
+ */
 export type NextTick = (schedule: JobSchedule, afterMs: number) => number | undefined;
 
 export type RunId = Id<"run">;
 
 export type RunState = "running" | "succeeded" | "failed" | "cancelled" | "skipped";
 
-/** Why a run was made. */
+/** The reason why a run was created. */
 export type RunCause = "deployed" | "scheduled" | "requested" | "after";
 
 /** One execution of a job. Written by the control loop only. Key: `<serviceId>/<number>`. */
 export type JobRun = {
   readonly id: RunId;
   readonly serviceId: ServiceId;
-  /** 1, 2, 3 … for each job. */
+  /** Counts from 1 for each job. */
   readonly number: number;
   readonly specVersion: number;
   readonly cause: RunCause;
   readonly state: RunState;
   readonly createdAtMs: number;
   readonly endedAtMs?: number;
-  /** The tick that it is for, and how many earlier ones it stands for, counted up to MAX_MISSED_COUNT. */
+  /**
+   * The scheduled time of the run. `missed` is the number of earlier runs that it replaces, at most MAX_MISSED_COUNT.
+   */
   readonly tickAtMs?: number;
   readonly missed?: number;
-  /** Nodes of a global job's run, as they were when it was made. */
+  /** For a global job: the nodes of the run, fixed when the run was created. */
   readonly nodeIds?: readonly NodeId[];
-  /** How it ended, in words; empty while it runs and when all is well. */
+  /** A message about how the run ended. Empty while it runs and after a normal success. */
   readonly message: string;
 };
 
-/** What the plan has answered of a job so far. Written by the control loop only. Key: the service's id. */
+/**
+ * Records which triggers of a job the planner has already handled. Written by the control loop only. Key: the service's
+ * id.
+ */
 export type JobState = {
   readonly id: ServiceId;
   /** Number of the last run. */
   readonly runs: number;
   /** Number of the last run that succeeded; 0 for none. */
   readonly succeeded: number;
-  /** `Service.job.requested` as it was answered. */
+  /** The last value of `Service.job.requested` that was handled. */
   readonly requested: number;
-  /** What the last deploy's run was made for: force and template. */
+  /** The force counter and task template for which the last deploy started a run. */
   readonly made: string;
-  /** The schedule that `nextTickAtMs` is of. */
+  /** Identifies the schedule from which `nextTickAtMs`, the next scheduled time, was calculated. */
   readonly scheduleKey: string;
   readonly nextTickAtMs?: number;
-  /** Of each job before this one: the number of its last success that a run of this one followed. */
+  /** For each job that this one runs after: the number of its last successful run that triggered a run of this job. */
   readonly followed: Readonly<Record<string, number>>;
 };
 
-/** Key of a run's record. */
+/** Returns the key of a run's record. */
 export function runKey(serviceId: string, number: number): RunId {
   return `${serviceId}/${number}` as RunId;
 }

@@ -1,13 +1,14 @@
-// The chain of coordinator starts and what a grant is. Rules: docs/internals.md, core/lease decides. Pure.
+// Defines coordinator epochs and the durations of leases. docs/internals.md explains the rules, and core/lease
+// implements them. Pure.
 
 /** One start, restore or takeover of a coordinator. */
 export type Epoch = { readonly epoch: number; readonly nonce: string };
-/** Oldest first; each start added one, durably, before anything was granted. */
+/** All epochs, oldest first. Each start of a coordinator stores a new epoch on disk before it grants any lease. */
 export type EpochChain = readonly Epoch[];
 
-/** Lease of a node: its `keep` tasks count as its own until it ends. */
+/** Duration of a node's lease. Until it expires, the node owns its tasks with `on_lease_lost: keep`. */
 export const LEASE_MS = 6_000;
-/** How often an agent sends a heartbeat: three are lost before a lease ends. */
+/** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */
 export const HEARTBEAT_INTERVAL_MS = 2_000;
-/** A task's own lease, where it must never run twice and its service names none. */
+/** Default lease of a task that must never run twice, used if its service sets none. */
 export const DEFAULT_OWN_LEASE_MS = 60_000;

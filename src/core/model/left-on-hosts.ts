@@ -1,14 +1,17 @@
-// What is left on hosts after a removal: of a node, its data and perhaps davit's own things; of a volume, its data on nodes that could not
-// delete it yet. Kept so that data is found again, and so that nothing stays behind without a word. Data only.
+// Defines the records of leftovers on hosts: the data and davit files of a removed node, and the data of a removed
+// volume that nodes could not delete yet. They let davit find the data again and report the leftovers. Data only.
 
 import type { NodeId } from "./ids.ts";
 
-/** A host that was a node. Key: the id that it had. Kept while volumes have data there, or while it has to be cleaned. */
+/**
+ * A host that was a node. Key: its former node id. The record is kept while volumes have data there or the host needs
+ * cleanup.
+ */
 export type RemovedNode = {
   readonly id: NodeId;
   readonly name: string;
   readonly address: { readonly host: string; readonly port: number };
-  /** The host is known again by it: OpenSSH public key line "type base64". */
+  /** Identifies the host if it returns. An OpenSSH public key line: "type base64". */
   readonly hostKey: string;
   readonly jump: readonly {
     readonly user: string;
@@ -17,33 +20,39 @@ export type RemovedNode = {
     readonly hostKey: string;
   }[];
   readonly removedAtMs: number;
-  /** The agent and its containers may still run there: the host is cleaned when it answers again. Absent: nothing is to be cleaned. */
+  /** Set if the agent and its containers may still run there. davit cleans up the host when it is reachable again. */
   readonly cleanup?: {
     readonly untilMs: number;
-    /** Why davit does not try any more. Absent: it still does. */
+    /** The reason why davit stopped retrying. Absent while it still retries. */
     readonly givenUp?: string;
   };
-  /** The host joined again and did not have the data of its volumes any more. */
+  /** The host joined again, but no longer had the data of its volumes. */
   readonly isWithoutData?: true;
 };
 
-/** A removed volume whose data is still to be deleted. Key: the volume's full name. Until then no task gets a volume of that name on these nodes. */
+/**
+ * A removed volume whose data is not deleted yet. Key: the volume's full name. Until it is deleted, no task on these
+ * nodes gets a volume with that name.
+ */
 export type VolumeDeletion = {
   readonly id: string;
-  /** Never empty. */
+  /** The nodes whose data is still to be deleted. Never empty. */
   readonly copies: readonly DoomedCopy[];
   readonly stack?: string;
   readonly askedAtMs: number;
 };
 
-/** The data of a removed volume on one node, if there is any. */
+/** A node on which the data of a removed volume must be deleted, if it exists. */
 export type DoomedCopy = {
   readonly nodeId: NodeId;
-  /** A task had the volume there. Absent: nothing is known of it, and only what davit made itself is deleted. */
+  /** Set if a task used the volume on this node. If absent, the volume is deleted only if davit created it. */
   readonly wasUsed?: true;
-  /** Why the last try failed. */
+  /** The error of the last attempt. */
   readonly failure?: string;
 };
 
-/** A host that was off when its node was removed is waited for so long: it would run old copies of services when it starts. */
+/**
+ * How long davit waits to clean up a host that was off when its node was removed. At boot, such a host would start
+ * outdated containers.
+ */
 export const CLEANUP_MS = 30 * 86_400_000;

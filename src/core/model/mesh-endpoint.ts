@@ -1,4 +1,4 @@
-// Where other nodes reach a node's mesh, as a person writes it: "203.0.113.7", "n2.example.com:51821". Pure.
+// Parses the address at which other nodes reach a node's mesh, such as "203.0.113.7" or "n2.example.com:51821". Pure.
 
 import { DavitError } from "./errors.ts";
 
@@ -6,7 +6,7 @@ export type MeshEndpoint = { readonly host: string; readonly port?: number };
 
 const HOST = /^(?=.{1,253}$)[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$/;
 
-/** Throws `invalid_input`. */
+/** Parses HOST or HOST:PORT. Throws `invalid_input` if the text is invalid. */
 export function parseMeshEndpoint(text: string): MeshEndpoint {
   const match = /^([^:\s]+)(?::(\d{1,5}))?$/.exec(text);
   const [, host = "", port] = match ?? [];
@@ -18,7 +18,7 @@ export function parseMeshEndpoint(text: string): MeshEndpoint {
   });
 }
 
-/** What is wrong with an endpoint, in words. */
+/** Returns an error message if the endpoint is invalid, otherwise undefined. */
 export function meshEndpointProblem({ host, port }: MeshEndpoint): string | undefined {
   if (!HOST.test(host)) return `'${host.slice(0, 80)}' is not an IPv4 address or a name`;
   if (/^[\d.]+$/.test(host) && !isIpv4(host)) return `'${host}' is not an IPv4 address`;

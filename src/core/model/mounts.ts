@@ -1,4 +1,4 @@
-// What a container mounts, and limits of the contents that travel with a stack for it. Pure.
+// Exports the types of container mounts, and the size limits for configs that are deployed with a stack. Pure.
 
 export type {
   BindMount,
@@ -12,5 +12,5 @@ export type {
 } from "../../contract/container.ts";
 export { MAX_CONFIG_BYTES } from "../../contract/words.ts";
 
-/** All configs of one stack together: they travel in one request and stand in one commit. */
+/** Size limit for all configs of one stack, because they are sent in one request and stored in one commit. */
 export const MAX_STACK_CONFIG_BYTES = 8 * 1024 * 1024;

@@ -1,11 +1,14 @@
-// A task that a rebalance sends to another node. Pure.
+// Defines a move of a task to another node, as planned by a rebalance. Pure.
 
 import type { NodeId, TaskId } from "./ids.ts";
 
-/** A task, and the node that one like it is to be made on before it goes. */
+/** A task, and the node on which its replacement is created before the task stops. */
 export type Move = {
   readonly taskId: TaskId;
   readonly nodeId: NodeId;
-  /** It begins only when no other task of the service changes, whatever the update policy allows: davit's own moves. */
+  /**
+   * Set for moves that davit starts itself. They wait until no other task of the service is changing, whatever the
+   * update policy allows.
+   */
   readonly alone?: true;
 };

@@ -1,6 +1,9 @@
-// The name that somebody who mistyped one may have meant. Pure.
+// Suggests the intended name for a mistyped one. Pure.
 
-/** The nearest of `known` to a mistyped name: at most `most` letters away; undefined if none is near. */
+/**
+ * Returns the candidate with the smallest edit distance to `name`, up to `maxDistance`. Returns undefined if none is
+ * close enough.
+ */
 export function nearest(name: string, known: Iterable<string>, most = 2): string | undefined {
   let best: { readonly name: string; readonly distance: number } | undefined;
   for (const candidate of known) {

@@ -1,4 +1,4 @@
-// Calls that must not overlap: each begins once the one before it is over, however that ended.
+// Runs async calls one at a time. Each starts when the previous one has resolved or rejected.
 
 export class OneByOne {
   #last: Promise<unknown> = Promise.resolve();

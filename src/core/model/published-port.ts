@@ -1,17 +1,18 @@
-// A port that a service is published on. Pure.
+// Defines the published ports of services, matches them to port specifications and validates their host addresses.
+// Pure.
 
 import type { PortProtocol, PortSpec } from "./service-spec.ts";
 
-/** A port that every node answers on for a service. */
+/** A port on which every node accepts connections for a service. */
 export type PublishedPort = {
   readonly published: number;
   readonly target: number;
   readonly protocol: PortProtocol;
-  /** Host address that it is bound to; absent: every address of the host. */
+  /** The host address that the port is bound to. If absent, it is bound to all addresses. */
   readonly hostIp?: string;
 };
 
-/** Whether a port is what a specification asks for. */
+/** Whether the published port satisfies the specification. */
 export function isPublishedBy(port: PublishedPort, spec: PortSpec): boolean {
   return (
     port.target === spec.target &&
@@ -22,27 +23,33 @@ export function isPublishedBy(port: PublishedPort, spec: PortSpec): boolean {
   );
 }
 
-/** The ports of a version: as they were given, and as a version says itself that goes back to other single ports. */
+/**
+ * Returns the published ports of a service version. It uses the allocated port if one matches. Otherwise, as after a
+ * rollback, it uses the specification's single port.
+ */
 export function publishedOf(specs: readonly PortSpec[], given: readonly PublishedPort[]): readonly PublishedPort[] {
   return specs
     .filter(({ mode }) => mode === "ingress")
     .flatMap((spec) => given.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
 }
 
-/** The port of a specification that leaves no choice; of a range none. */
+/** Returns the port of a specification that names exactly one published port, or nothing for a range. */
 export function singlePort({ target, published, protocol, hostIp }: PortSpec): readonly PublishedPort[] {
   if (published.from !== published.to) return [];
   return [{ published: published.from, target, protocol, ...(hostIp === undefined ? {} : { hostIp }) }];
 }
 
-/** Whether a host address means every address of the host. Published ports are IPv4 only, so the wildcard of IPv6 means the same. */
+/**
+ * Whether the host address means all addresses. Published ports are IPv4 only, so the IPv6 wildcard means the same as
+ * 0.0.0.0.
+ */
 export function isAnyAddress(ip: string | undefined): boolean {
   return ip === undefined || ip === "" || ip === "0.0.0.0" || ip === "::";
 }
 
 const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
 
-/** What is wrong with the host address of a port, in words. It becomes part of packet rules. */
+/** Returns an error message if a port's host address is invalid. The address becomes part of firewall rules. */
 export function hostIpProblem(ip: string | undefined): string | undefined {
   if (ip === undefined || isAnyAddress(ip) || IPV4.test(ip)) return undefined;
   const shown = ip.length > 60 ? `${ip.slice(0, 60)}…` : ip;
@@ -52,8 +59,8 @@ export function hostIpProblem(ip: string | undefined): string | undefined {
 }
 
 /**
- * Ports as nodes are told them. Earlier releases accepted any host address and stored it: a port at one that is not IPv4 is left out, because
- * it would make the node's packet rules invalid as a whole.
+ * Returns the ports to send to nodes. Earlier releases stored any host address. A port with an address that is not IPv4
+ * is omitted, because it would invalidate all of the node's firewall rules.
  */
 export function bindablePorts<Port extends { readonly hostIp?: string }>(ports: readonly Port[]): readonly Port[] {
   if (ports.every(({ hostIp }) => hostIp === undefined)) return ports;
@@ -62,7 +69,7 @@ export function bindablePorts<Port extends { readonly hostIp?: string }>(ports: 
     .map((port) => (port.hostIp === "::" ? { ...port, hostIp: "0.0.0.0" } : port));
 }
 
-/** Whether a number can be that of a port. */
+/** Whether the number is a valid port. */
 export function isPort(port: number): boolean {
   return Number.isSafeInteger(port) && port >= 1 && port <= 65_535;
 }

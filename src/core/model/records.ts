@@ -37,15 +37,20 @@ export type Cluster = {
   readonly id: ClusterId;
   readonly name: string;
   readonly createdAtMs: WallMs;
-  /** Pool of all container addresses, such as 10.210.0.0/16; each node gets a /24 of it. Cannot change later. */
+  /**
+   * The pool of all container addresses, such as 10.210.0.0/16. Each node gets a /24 from it. Cannot be changed later.
+   */
   readonly addressPool: string;
-  /** How nodes talk to each other; absent is `wireguard`. Cannot change later. */
+  /** Encryption of traffic between nodes (default: `wireguard`). Cannot be changed later. */
   readonly encryption?: "wireguard" | "off";
-  /** UDP port of the mesh on every node; absent is DEFAULT_MESH_PORT. Cannot change later. */
+  /** UDP port of the mesh on every node (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
-  /** The runtimes for functions that the nodes had when they were last compared, sorted. */
+  /** The sorted function runtimes that the nodes had at the last comparison. */
   readonly functionRuntimes?: readonly string[];
-  /** Both clocks of the coordinator's machine when they were compared first in its boot, and after each step of the wall clock since. */
+  /**
+   * Wall clock and boot clock of the coordinator's machine. Recorded at the first comparison after a boot, and after
+   * each jump of the wall clock.
+   */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
 };
 
@@ -60,55 +65,66 @@ export type Service = {
   readonly stack?: string;
   readonly createdAtMs: WallMs;
   readonly updatedAtMs: WallMs;
-  /** The mode now; scaling changes it without a new spec version. */
+  /** The current mode. Scaling changes it without creating a spec version. */
   readonly mode: ServiceMode;
   /** The spec version that the service should run. */
   readonly version: number;
-  /** The version before the last change; what `rollback` goes to unless told. Absent at creation. */
+  /** The version before the last change, which is the default target of `rollback`. Absent for a new service. */
   readonly previousVersion?: number;
-  /** Grows with `update --force`: tasks made under a smaller one are replaced though their template is the same. */
+  /**
+   * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
+   */
   readonly force: number;
-  /** Set when the change to `version` was itself a rollback: it is never rolled back by itself. */
+  /** True if the change to `version` was a rollback. A rollback is never rolled back automatically. */
   readonly isRollback: boolean;
-  /** Only of a rollback: davit started it, because the change had failed. */
+  /** Set if davit started the rollback automatically because the change failed. */
   readonly isAutoRollback?: true;
-  /** Only of a rollback: a user aborted the rollout of the version that it left. */
+  /** Set if the rollback was caused by a user who aborted the rollout. */
   readonly isAborted?: true;
-  /** Of jobs only: whether it starts no runs by itself, and a number that grows with each run that a user asks for. */
+  /** Jobs only. A suspended job starts no runs automatically. `requested` counts the runs that users have requested. */
   readonly job?: { readonly suspended: boolean; readonly requested: number };
-  /** What the last change was for: shown in updateStatus. */
+  /** The reason for the last change, shown in updateStatus. */
   readonly changeReason: string;
-  /** Tasks that a rebalance sends to other nodes, and that have not gone yet; absent: none. */
+  /** Unfinished moves of tasks to other nodes, planned by a rebalance. Absent if there are none. */
   readonly moves?: readonly Move[];
-  /** Its ingress routes answer with a page that says so; absent: they lead to it. */
+  /** If set, the service's ingress routes return a maintenance page instead of routing to its tasks. */
   readonly maintenance?: true;
-  /** Its virtual address, given at its creation and kept; absent for jobs and for what has no address on the nodes' bridges. */
+  /**
+   * The virtual IP address, assigned at creation and never changed. Absent for jobs and for services without an address
+   * on the nodes' bridges.
+   */
   readonly address?: string;
-  /** Ports that every node answers on for it, given when it was deployed. */
+  /** The ports that every node publishes for the service, allocated at deploy time. */
   readonly ports?: readonly PublishedPort[];
-  /** How many tasks it has while nobody calls it; absent: it is awake. Gone with the next change. */
+  /**
+   * The number of tasks while the service sleeps because it is idle. Absent while it is awake. The next change clears
+   * it.
+   */
   readonly asleep?: number;
-  /** What users asked of the change that is under way; gone with the next change. */
+  /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
   readonly asked?: RolloutWish;
 };
 
-/** One kept version of a service's spec. Key: `<serviceId>/<version>`. The last KEPT_VERSIONS are kept. */
+/**
+ * One stored version of a service's spec. Key: `<serviceId>/<version>`. The last VERSION_HISTORY_LIMIT versions are
+ * kept.
+ */
 export type ServiceVersion = {
   readonly id: string;
   readonly serviceId: ServiceId;
   readonly version: number;
   readonly spec: ServiceSpec;
-  /** Over the meaning of the spec without replicas. */
+  /** Hash of the normalised spec, without the number of replicas. */
   readonly hash: string;
-  /** Over spec.template only: tasks of two versions with one template hash are equally current. */
+  /** Hash of spec.template only. Tasks of two versions with the same template hash are equally up to date. */
   readonly templateHash: string;
   readonly createdAtMs: WallMs;
-  /** Set by the control loop when the version converged and its monitor time passed without a failure. */
+  /** Set by the control loop when the version has converged and its monitor period has passed without a failure. */
   readonly stable: boolean;
-  /** Who made it, and what for; absent for versions of before this was kept. */
+  /** Who created the version, and why (`reason`). Absent for versions from earlier releases. */
   readonly by?: string;
   readonly reason?: string;
-  /** How the last change to it stands or ended; written by the control loop. */
+  /** The state or result of the last rollout to this version. Written by the control loop. */
   readonly outcome?: { readonly state: RolloutState; readonly message: string; readonly atMs: WallMs };
 };
 
@@ -127,87 +143,108 @@ export type HostPort = {
   readonly protocol: PortProtocol;
 };
 
-/** Ids by the name of their resource. */
+/** Ids of generic resources, by resource name. */
 export type HeldIds = Readonly<Record<string, readonly string[]>>;
 
 /** One placement of a slot on one node with one spec version. Written by the control loop only. */
 export type Task = {
   readonly id: TaskId;
   readonly serviceId: ServiceId;
-  /** 1…n for replicated services; 0 for global ones, whose slot is the node. */
+  /** 1…n for replicated services. 0 for global services, where the node acts as the slot. */
   readonly slot: number;
-  /** Number of the run that it is of; absent for services that are no jobs. */
+  /** The number of the job run that the task belongs to. Absent if the service is not a job. */
   readonly run?: number;
   readonly specVersion: number;
   readonly force: number;
   readonly desired: DesiredState;
-  /** Why `desired` is what it is: "replaced: n2 is lost", "scaled to 2". */
+  /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
   readonly desiredReason: string;
   readonly createdAtMs: WallMs;
-  /** A global service's task is for this node and no other. */
+  /** For a task of a global service: the only node on which it may run. */
   readonly onlyNode?: NodeId;
-  /** Absent while it cannot be placed. */
+  /** Absent while the task cannot be placed. */
   readonly nodeId?: NodeId;
   readonly assignedAtMs?: WallMs;
-  /** Why it does not run: no node will take it (reasons by frequency), or the node with its data is down. Absent when nothing is in the way. */
+  /**
+   * Why the task is not running: no node is eligible (most frequent reason first), or the node with its data is down.
+   * Absent if nothing blocks it.
+   */
   readonly waiting?: string;
-  /** What must come before it, if that is not a node with room: another task of its slot that stops, or a service that starts. */
+  /**
+   * Set if the task waits for another task of its slot to stop or for a service to start, and not for a node with
+   * capacity.
+   */
   readonly waitsFor?: "task" | "service";
-  /** Its own address on the node's bridge, kept over attempts and reboots. */
+  /** The task's address on the node's bridge. It stays the same across attempts and reboots. */
   readonly address?: string;
   readonly hostPorts: readonly HostPort[];
-  /** Of named resources whose ids its node was told: those that it holds, and no other task there. */
+  /**
+   * The ids of generic resources that are reserved for this task alone. Set only for resources that its node lists by
+   * id.
+   */
   readonly generic?: HeldIds;
   /** Full names of the volumes that it mounts. */
   readonly volumes: readonly string[];
-  /** Weight of its endpoint, 0–100. */
+  /** Load-balancing weight of the task's endpoint, 0–100. */
   readonly weight: number;
-  /** First phase of a stop by choice: out of the routes since then, with the generation that says so. */
+  /**
+   * The first phase of a planned stop: when the task was removed from the routes, and the first generation of routes
+   * without it.
+   */
   readonly withdrawal?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
-  /** Only of tasks with a lease of their own: the first generation of work that says it is to end. */
+  /** Only for tasks with a task lease: the first generation of assignments that orders the task to stop. */
   readonly endsFrom?: number;
-  /** It is over and gave its address back: another task may have it by now. */
+  /** The task has stopped and released its address, which another task may now have. */
   readonly released?: true;
-  /** Set when it went over to `specVersion` in its running container: from which version, when, and how many attempts had failed by then. */
+  /**
+   * Set if the running container was updated in place to `specVersion`: the previous version, the time, and the number
+   * of failed attempts until then.
+   */
   readonly resize?: { readonly fromVersion: number; readonly atMs: WallMs; readonly failures: number };
-  /** The task that it takes over from, if any. */
+  /** The task that this one replaces, if any. */
   readonly replaces?: TaskId;
-  /** Its node makes its container and does not start it yet: the task that it replaces stops first. */
+  /** The node creates the container but does not start it yet, because the replaced task must stop first. */
   readonly onlyPrepare?: true;
-  /** While it is only prepared: its node starts it by itself once these have ended. They are on that node, and are being stopped. */
+  /**
+   * While `onlyPrepare` is set: tasks on the same node that are being stopped. The agent starts this task as soon as
+   * they have ended.
+   */
   readonly startsAfter?: readonly TaskId[];
-  /** It stops while no other task serves: it stays in the routes until it has stopped, and waits for no open connection. */
+  /**
+   * The task stops while no other task serves requests. It stays in the routes until it has stopped, and does not wait
+   * for open connections.
+   */
   readonly isLastServing?: true;
-  /** When `desired` left running. */
+  /** When `desired` changed from "running" to another state. */
   readonly endedAtMs?: WallMs;
 };
 
 export const KEPT_TASKS_PER_SLOT = 5;
 
-/** What the node's agent says of a task. Written from sessions only. Key: the task's id. */
+/** The status of a task as reported by the node's agent. Written by sessions only. Key: the task's id. */
 export type TaskStatus = {
   readonly id: TaskId;
   readonly state: TaskState;
   readonly stateAtMs: WallMs;
   readonly attempt: number;
-  /** How many of its attempts the host or the engine ended, not the task itself; absent for none. They are no failures. */
+  /** The number of attempts that the host or the engine ended. They do not count as failures. Absent means 0. */
   readonly interrupted?: number;
-  /** A sentence a person can act on; empty if all is well. */
+  /** A message that a user can act on. Empty if there is no problem. */
   readonly reason: string;
   readonly exitCode?: number;
-  /** Absent without a health check, or before its first verdict. */
+  /** Absent if there is no health check, or before its first result. */
   readonly healthy?: boolean;
   /** When this attempt's container started, by the agent's wall clock. */
   readonly startedAtMs?: WallMs;
   readonly containerId?: string;
   readonly imageDigest?: string;
-  /** The spec version whose limits the container of this attempt has. */
+  /** The spec version whose resource limits this attempt's container has. */
   readonly limitsOf?: number;
-  /** The spec version whose limits the engine would not give to the running container; `reason` says why. */
+  /** The spec version whose limits the engine refused to apply to the running container. `reason` has the error. */
   readonly unresizedTo?: number;
-  /** No further attempt will be made by the agent: the restart policy is exhausted or says no. */
+  /** True if the agent makes no further attempt, because the restart policy is exhausted or forbids restarts. */
   readonly exhausted: boolean;
-  /** Last lines of output and the last probe's answer; only on failures. */
+  /** The last lines of output, and the last health check response (`probeAnswer`). Set only after failures. */
   readonly lastOutput?: string;
   readonly probeAnswer?: string;
   /** Of a running task, found while the engine did not answer: its process is gone, or its health check over the network fails. */
@@ -220,18 +257,18 @@ export type Availability = "active" | "pause" | "drain";
 
 export type SshAddress = { readonly host: string; readonly port: number };
 
-/** A host that has joined. Desired record: written by the API's commands. */
+/** A host that has joined the cluster. This is desired state, written by API commands. */
 export type Node = {
   readonly id: NodeId;
   readonly index: number;
-  /** Unique; the host name at join unless taken. */
+  /** Unique. Defaults to the host name at the time of the join, unless that is in use. */
   readonly name: string;
   readonly address: SshAddress;
-  /** Pinned at join, strict ever after: OpenSSH public key line "type base64". */
+  /** Pinned at the join and checked strictly afterwards. An OpenSSH public key line: "type base64". */
   readonly hostKey: string;
-  /** Ed25519 public JWK, made on the node; signs the agent's answers. */
+  /** Public JWK of the Ed25519 key that signs the agent's responses. The key is generated on the node. */
   readonly agentKey: string;
-  /** Hops to reach it, from the user's ProxyJump; the cluster's key is used on each. */
+  /** SSH jump hosts, from the user's ProxyJump. davit uses the cluster's key on each. */
   readonly jump: readonly {
     readonly user: string;
     readonly host: string;
@@ -240,28 +277,39 @@ export type Node = {
   }[];
   readonly labels: Labels;
   readonly availability: Availability;
-  /** Of a draining node: what is there by then ends, whether or not it runs elsewhere. Absent: no deadline. */
+  /**
+   * The drain deadline. Tasks still on the node at that time are stopped, even without a replacement. Absent if there
+   * is no deadline.
+   */
   readonly drainUntilMs?: WallMs;
   /** The node's /24 of the cluster's pool. */
   readonly subnet: string;
-  /** Where other nodes reach its mesh, for one behind a translation of addresses; absent: its address, at the cluster's port. */
+  /**
+   * The address at which other nodes reach its mesh, for a node behind NAT. Default: its `address` with the cluster's
+   * mesh port.
+   */
   readonly meshEndpoint?: MeshEndpoint;
   readonly reserved: ResourceAmounts;
-  /** Named resources that its user says it has, such as GPUs: how many, or which by their ids; over what its agent finds. */
+  /**
+   * Generic resources such as GPUs that the user declared, as a count or a list of ids. They override the resources
+   * that the agent detects.
+   */
   readonly generic?: Readonly<Record<string, number | readonly string[]>>;
   readonly joinedAtMs: WallMs;
-  /** Set by `confirm-dead` or removal: its tasks are replaced at once, and it must be asked before it counts again. */
+  /**
+   * Set by `confirm-dead` or removal. The node's tasks are replaced immediately, and it gets no new tasks until a user
+   * activates it.
+   */
   readonly confirmedDeadAtMs?: WallMs;
 };
 
-/** What is known of a node by looking. Written from sessions and the lease loop only. Key: the node's id. */
-/** A socket that something listens with. */
+/** A listening socket on a node. */
 export type Listener = {
   readonly protocol: PortProtocol;
   readonly port: number;
-  /** IPv4; absent: every address of the host. */
+  /** An IPv4 address. Absent if the socket listens on all addresses. */
   readonly address?: string;
-  /** "nginx (pid 812)"; absent when it cannot be told. */
+  /** For example "nginx (pid 812)". Absent if the process is unknown. */
   readonly process?: string;
 };
 
@@ -269,7 +317,7 @@ export type NodeStatus = {
   readonly id: NodeId;
   readonly bootId: string;
   readonly agentVersion: string;
-  /** What its agent knows (PROTOCOL_VERSION of its build); absent is 1. */
+  /** The PROTOCOL_VERSION of the agent's build (default: 1). */
   readonly protocol?: number;
   readonly functionRuntime?: string;
   readonly engineVersion: string;
@@ -277,17 +325,23 @@ export type NodeStatus = {
   readonly platform: { readonly os: string; readonly arch: string };
   readonly kernel: string;
   readonly resources: ResourceAmounts;
-  /** When it was last known to be there, set only while it is lost. An observation, not a state. */
+  /** When the node was last seen. Set only while it is lost. This is an observation, not a state. */
   readonly unseenSinceMs?: WallMs;
-  /** The last losses, newest last: after two in ten minutes it is a worse choice for ten. At most 5. */
+  /**
+   * The last times the node was lost (at most 5), newest last. After two losses in ten minutes, the scheduler ranks it
+   * lower for ten minutes.
+   */
   readonly lostAtMs: readonly WallMs[];
-  /** Ports that something outside davit listens on, so that the planner keeps away: "tcp/22". */
+  /** Ports that programs outside davit listen on, such as "tcp/22". The planner avoids them. */
   readonly listening: readonly string[];
-  /** Everything outside davit that listens, loopback included: a published port must not take its place. Absent from agents of before. */
+  /**
+   * All listening sockets outside davit, including those on loopback. A published port must not conflict with them.
+   * Older agents do not report this.
+   */
   readonly listeners?: readonly Listener[];
-  /** Base64 of its WireGuard public key; the private one never leaves it. */
+  /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
-  /** What keeps its network from being as its routes say, in words; absent when nothing does. */
+  /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkTrouble?: string;
   /** Absent when none is bad, and from agents that do not report them. */
   readonly conditions?: NodeConditions;
@@ -296,7 +350,10 @@ export type NodeStatus = {
 // --- volumes, networks
 
 export type Volume = VolumeSpec & {
-  /** It belongs to one replica of the services that mount the volume `of`. Written by the control loop with the replica's first task. */
+  /**
+   * Set for a per-replica volume: the base volume `of` and the replica's slot. The control loop writes it with the
+   * replica's first task.
+   */
   readonly replica?: { readonly of: string; readonly slot: number };
   /** The stack whose file set `backup` and `copy`, if that stack does not own the volume. */
   readonly settingsStack?: string;
@@ -318,27 +375,27 @@ export type UserToken = {
   readonly index: number;
   readonly name: string;
   readonly role: Role;
-  /** A deployer may be bound to one stack. */
+  /** Restricts a deployer to one stack. */
   readonly stack?: string;
   readonly createdAtMs: WallMs;
   readonly expiresAtMs: WallMs;
   readonly revokedAtMs?: WallMs;
 };
 
-/** One of the cluster's signing keys. The private half is sealed. Key: kid. */
+/** One of the cluster's signing keys. The private key is stored encrypted. Key: the JWK's `kid`. */
 export type IssuerKey = {
   readonly id: string;
   readonly publicJwk: string;
   readonly sealedPrivateJwk: string;
   readonly createdAtMs: WallMs;
-  /** Signs no more after it; still verified until every token it signed has expired. */
+  /** After this time the key signs nothing. It still verifies tokens until all that it signed have expired. */
   readonly retiredAtMs?: WallMs;
 };
 
 /** The cluster's SSH key pair, used after the join. One record, key "cluster". */
 export type ClusterKey = { readonly id: string; readonly publicKey: string; readonly sealedPrivateKey: string };
 
-/** Every kind of record by its name in changes and in the store. */
+/** Maps the name of each record kind, as used in changes and in the store, to its type. */
 export type RecordKinds = {
   readonly cluster: Cluster;
   readonly service: Service;
@@ -358,10 +415,13 @@ export type RecordKinds = {
   readonly image: StoredImage;
   readonly network: Network;
   readonly freedAddress: FreedAddress;
-  /** Contents of a config. Key: their SHA-256, so they never change. Written by deploys, dropped by the control loop. */
+  /**
+   * The contents of a config. Key: their SHA-256, so a record never changes. Written by deploys, deleted by the control
+   * loop.
+   */
   readonly configFile: ConfigFile;
   readonly secret: Secret;
-  /** Written with the secret that it belongs to, dropped by the control loop. */
+  /** Written together with its secret, deleted by the control loop. */
   readonly secretValue: SecretValue;
   readonly job: JobState;
   readonly run: JobRun;
@@ -375,18 +435,18 @@ export type RecordKinds = {
 };
 export type RecordKind = keyof RecordKinds;
 
-/** One write. A commit is a list of them, applied in order, all or none. */
+/** One write to the store. A commit is a list of changes, applied atomically and in order. */
 export type Change = {
   readonly [Kind in RecordKind]:
     | { readonly op: "put"; readonly kind: Kind; readonly record: RecordKinds[Kind] }
     | { readonly op: "delete"; readonly kind: Kind; readonly id: string };
 }[RecordKind];
 
-/** Something that happened, kept in the same transaction as what it tells of; bounded history. */
+/** An event, stored in the same transaction as the change that it describes. The event history has a size limit. */
 export type EventDraft = {
-  /** Dotted: "task.failed", "service.updated", "node.lost". */
+  /** A dotted name, such as "task.failed", "service.updated" or "node.lost". */
   readonly type: string;
-  /** Kind and id of what it is about. */
+  /** The object that the event is about. */
   readonly subject: { readonly kind: string; readonly id: string; readonly name: string };
   readonly message: string;
   readonly data?: Readonly<Record<string, string | number | boolean>>;
@@ -394,13 +454,16 @@ export type EventDraft = {
 export type DavitEvent = EventDraft & { readonly revision: number; readonly seq: number; readonly atMs: WallMs };
 
 export type AuditDraft = {
-  /** "socket" for the owner's socket, else the token's name. */
+  /** "socket" for requests on the owner's Unix socket, otherwise the token's name. */
   readonly actor: string;
   readonly action: string;
   readonly subject: string;
   readonly outcome: "ok" | "refused";
   readonly message: string;
-  /** Of refused requests: how many are combined here, and when the first was. The entry's own time is that of the last. */
+  /**
+   * For refused requests: how many this entry combines, and the time of the first (`firstAtMs`). The entry's own time
+   * is that of the last.
+   */
   readonly count?: number;
   readonly firstAtMs?: WallMs;
 };

@@ -1,5 +1,6 @@
-// Refused requests in the audit trail. Those of one caller, action and subject are one entry with a count, and one caller has a bounded number
-// of entries: so nobody can fill the trail, or push out what others did. Pure.
+// Combines refused requests for the audit trail. Refusals with the same caller, action and subject become one entry
+// with a count, and each caller has a limited number of entries. So a caller cannot flood the trail and push out other
+// entries. Pure.
 
 import type { AuditDraft, AuditEntry } from "./records.ts";
 
@@ -9,14 +10,14 @@ export type Refusal = Omit<AuditDraft, "outcome" | "count" | "firstAtMs"> & {
   readonly lastAtMs: number;
 };
 
-/** By caller, then by action and subject. */
+/** Refusals by caller, then by action and subject. */
 export type Refusals = Map<string, Map<string, Refusal>>;
 
-/** Subjects of one caller that are told apart; all others count together for each action. */
+/** The number of subjects that are tracked separately per caller. Further subjects share one entry per action. */
 export const MAX_SUBJECTS = 50;
 export const OTHER_SUBJECTS = "(others)";
 
-/** Adds a refusal to those of its kind; gives the entry that it is part of now. */
+/** Merges a refusal into the matching entry, and returns the updated entry. */
 export function addRefusal(known: Refusals, added: Refusal): Refusal {
   const own = known.get(added.actor) ?? new Map<string, Refusal>();
   known.set(added.actor, own);
@@ -33,7 +34,10 @@ export function addRefusal(known: Refusals, added: Refusal): Refusal {
   return sum;
 }
 
-/** What refusals make of the entries that are kept: those that go, by number, and those that come in their place, at the end of the trail. */
+/**
+ * Merges new refusals into the stored audit entries. Returns the sequence numbers of the entries to delete (`gone`),
+ * and the entries to append in their place.
+ */
 export function combineRefusals(
   kept: readonly AuditEntry[],
   added: readonly Refusal[],
@@ -41,7 +45,7 @@ export function combineRefusals(
   const known: Refusals = new Map();
   const places = new Map<string, number>();
   for (const { seq, atMs, revision: _revision, outcome: _outcome, count, firstAtMs, ...entry } of kept) {
-    // entries from before refusals were combined have no count, and stay as they are
+    // entries from earlier releases have no count and stay unchanged
     if (count === undefined) continue;
     const refusal = { ...entry, count, firstAtMs: firstAtMs ?? atMs, lastAtMs: atMs };
     const own = known.get(entry.actor) ?? new Map<string, Refusal>();

@@ -1,9 +1,9 @@
-// The name under which a registry's login is stored and looked up. Pure.
+// Derives the key under which a registry's login is stored and looked up. Pure.
 
-/** Docker Hub answers to all of these; image names without a host belong to it. */
+/** The host names of Docker Hub. Image names without a host also refer to it. */
 const HUB_NAMES: readonly string[] = ["docker.io", "index.docker.io", "registry-1.docker.io", "hub.docker.com"];
 
-/** A registry's host as logins are stored by: in small letters, and Docker Hub under one name. */
+/** Returns the host in lower case, with all names of Docker Hub mapped to "docker.io". */
 export function registryKey(host: string): string {
   const key = host.toLowerCase();
   return HUB_NAMES.includes(key) ? "docker.io" : key;

@@ -1,6 +1,6 @@
-// The record of a login to a registry. Types only.
+// Defines the record of a registry login. Types only.
 
-/** Credentials of a registry, sealed: never in clear in the store. Key: the registry's host. */
+/** The credentials for a registry. The password is always stored encrypted ("sealed"). Key: the registry's host. */
 export type RegistryLogin = {
   readonly id: string;
   readonly index: number;

@@ -1,12 +1,12 @@
-// The record of a rollout: the change of a service from one version to another, where it stands, and what users asked of it. Written by the
-// control loop only. Pure.
+// Defines the record of a rollout, which is the change of a service from one version to another, and users' requests
+// for it. Only the control loop writes rollouts. Pure.
 
 import type { RolloutState } from "../../contract/words.ts";
 import type { ServiceId, TaskId, WallMs } from "./ids.ts";
 
 export type { RolloutState } from "../../contract/words.ts";
 
-/** The change of a service from one version to another; one record per service, the newest. Key: serviceId. */
+/** The newest rollout of a service. There is one record per service. Key: the service's id. */
 export type Rollout = {
   readonly id: ServiceId;
   readonly fromVersion?: number;
@@ -16,27 +16,30 @@ export type Rollout = {
   readonly startedAtMs: WallMs;
   readonly completedAtMs?: WallMs;
   readonly message: string;
-  /** Another service comes first: `message` says which. */
+  /** The rollout waits for another service, which `message` names. */
   readonly isHeld?: true;
-  /** When the last batch became healthy: the next starts `delayMs` later. */
+  /** When the last batch became healthy. The next batch starts `delayMs` later. */
   readonly batchDoneAtMs?: WallMs;
-  /** When all was healthy: `monitorMs` counts from here. */
+  /** When all tasks were healthy. The monitor period (`monitorMs`) starts then. */
   readonly convergedAtMs?: WallMs;
-  /** Tasks of `toVersion` that failed in this rollout: each counts once. */
+  /** Tasks of `toVersion` that failed in this rollout. Each counts once. */
   readonly failedTaskIds: readonly TaskId[];
-  /** How many of those do not count any more, because a user let the rollout go on. */
+  /** How many of the failed tasks are ignored because a user resumed the rollout. */
   readonly forgiven?: number;
-  /** How many tasks were not healthy when it completed; absent: none. */
+  /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
   readonly unhealthy?: number;
-  /** The most slots that were done, of how many, and since when: the progress deadline counts from there. */
+  /**
+   * The highest number of updated slots so far (`done`), the total (`of`), and when that number was reached. The
+   * progress deadline counts from that time.
+   */
   readonly progress?: { readonly done: number; readonly of: number; readonly atMs: WallMs };
-  /** Since when all tasks on trial have been healthy without a break. */
+  /** Since when all canary or blue-green preview tasks have been continuously healthy. */
   readonly healthySinceMs?: WallMs;
-  /** When the trial was over. */
+  /** When the canary or preview phase ended with a promotion. */
   readonly promotedAtMs?: WallMs;
-  /** While it is paused: from which state, since when, and whether a user paused it. */
+  /** Set while paused: the previous state, the time of the pause, and whether a user paused it (`byHand`). */
   readonly paused?: { readonly from: RolloutState; readonly atMs: WallMs; readonly byHand: boolean };
-  /** How many of the service's wishes were answered; absent: none. */
+  /** How many promote and resume requests have been handled. Absent means none. */
   readonly answered?: Omit<RolloutWish, "paused">;
 };
 
@@ -47,5 +50,8 @@ export type UpdateStatus = {
   readonly message: string;
 };
 
-/** `paused`: begin nothing more. The numbers grow with each request to wait no longer, or to go on after a failure. */
+/**
+ * Users' requests for a rollout. While `paused` is true, no new task updates start. The counters increase with each
+ * request to promote or to resume after a failure.
+ */
 export type RolloutWish = { readonly paused: boolean; readonly promotions: number; readonly resumes: number };

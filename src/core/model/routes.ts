@@ -1,5 +1,6 @@
-// The second document a node is given: what it must know to reach, name, balance and guard the tasks of the whole cluster. Cut into sections
-// with a content hash each, like work, and ordered by (epoch, generation). Every node gets the same sections. Pure.
+// Defines routes: the network configuration that a node needs to reach, resolve, load-balance and isolate all tasks of
+// the cluster. Like assignments, routes consist of sections with a content hash each and are versioned by (epoch,
+// generation). Every node gets the same sections. Pure.
 
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
@@ -7,39 +8,49 @@ import type { IngressSpec } from "./ingress.ts";
 import type { PortProtocol, ServiceLink } from "./service-spec.ts";
 import type { WorkPosition } from "./work.ts";
 
-/** How nodes reach each other's containers. One section, key "mesh". */
+/** Configures the mesh, over which nodes reach each other's containers. One section, with the key "mesh". */
 export type MeshRoutes = {
   readonly kind: "mesh";
-  /** Pool of all of the cluster's addresses: its first /24 is the nodes' own mesh addresses, its last eighth the services' addresses. */
+  /**
+   * The pool of all cluster addresses. Its first /24 holds the nodes' mesh addresses, and its last eighth the service
+   * addresses.
+   */
   readonly addressPool: string;
-  /** The part of the pool that services' addresses come from. */
+  /** The part of the pool that is used for service addresses. */
   readonly servicePool: string;
-  /** `wireguard`: encrypted, one UDP port. `off`: plain routes, for nodes on one trusted link. */
+  /** `wireguard` encrypts the traffic and uses one UDP port. `off` is unencrypted, for nodes on one trusted link. */
   readonly encryption: "wireguard" | "off";
   /** UDP port that WireGuard listens on, on every node. */
   readonly port: number;
-  /** All nodes that were not removed, this one included, by id. */
+  /** All nodes of the cluster, including the receiving one, sorted by id. */
   readonly nodes: readonly MeshNode[];
 };
 
 export type MeshNode = {
   readonly nodeId: NodeId;
   readonly name: string;
-  /** Index of its subnet in the pool, 1–254: the last byte of its mesh address, and what marks and link addresses are made of. */
+  /**
+   * The index of the node's subnet in the pool, 1–254. It is the last byte of its mesh address. Firewall marks and link
+   * addresses are derived from it.
+   */
   readonly number: number;
   readonly subnet: string;
   readonly meshAddress: string;
-  /** What its peers send to, as an IPv4 address or a name. */
+  /** The IPv4 address or host name, and the port, that peers send to. */
   readonly endpoint: { readonly host: string; readonly port: number };
-  /** Base64 of its WireGuard public key; absent until its agent told. */
+  /** The node's WireGuard public key in base64. Absent until its agent has reported it. */
   readonly meshKey?: string;
-  /** Public key (JWK text) of its agent: what it says to its peers is signed with it. Absent in routes of a davit before peers spoke. */
+  /**
+   * The agent's public key (JWK text), with which peers verify its messages. Absent in routes from releases without
+   * messages between peers.
+   */
   readonly agentKey?: string;
 };
 
 /**
- * Whether an endpoint gets new connections. `in`: yes. `waiting`: it is not ready, or its node is lost and others are ready; its own node may
- * show it. `out`: withdrawn or ended: nobody may show it; it stays listed, as a member of its networks, until its address is free.
+ * Whether an endpoint gets new connections. `in`: it does. `waiting`: it is not ready, or its node is lost and other
+ * endpoints are ready; its own node may still report it as ready. `out`: it is deregistered or has ended, and no node
+ * may report it as ready. It stays listed as a member of its networks until its address is released.
  */
 export type Standing = "in" | "waiting" | "out";
 
@@ -49,84 +60,99 @@ export type Endpoint = {
   readonly address: string;
   /** 1…n; 0 for tasks of global services. */
   readonly slot: number;
-  /** Share of new connections beside the service's other endpoints, 0–100. 0 gets none. */
+  /** The share of new connections relative to the service's other endpoints, 0–100. An endpoint with 0 gets none. */
   readonly weight: number;
   readonly standing: Standing;
 };
 
-/** Who may call what of a service, beside its networks' other members; an empty list means nobody. */
+/** Allows the service `from` to call the listed ports. An empty list of rules allows no caller. */
 export type PolicyRule = {
   readonly from: ServiceId;
   readonly ports: readonly { readonly port: number; readonly protocol: PortProtocol }[];
 };
 
-/** One service: its names, its address, its endpoints. Key "service/<id>". */
+/** The names, address and endpoints of one service. Key: "service/<id>". */
 export type ServiceRoutes = {
   readonly kind: "service";
   readonly serviceId: ServiceId;
-  /** Full name, `shop_web`. */
+  /** The full name, such as `shop_web`. */
   readonly name: string;
   readonly stack?: string;
-  /** Name inside its stack, `web`; the full name without a stack. */
+  /** The name inside the stack, such as `web`. Equals the full name if the service has no stack. */
   readonly shortName: string;
-  /** Its virtual address; absent with `endpoint_mode: dnsrr`. */
+  /** The virtual IP address. Absent with `endpoint_mode: dnsrr`. */
   readonly address?: string;
-  /** How new connections choose an endpoint: at random by weight, or always the same for one client address. */
+  /**
+   * How an endpoint is chosen for a new connection: `random` is weighted, and `client` always picks the same one for a
+   * client address.
+   */
   readonly balance: "random" | "client";
-  /** Networks that its tasks are members of, by full name, with the names that it has beside its own there. */
+  /** The networks of the service's tasks, by full name, with the service's aliases in each. */
   readonly networks: readonly { readonly network: string; readonly aliases: readonly string[] }[];
-  /** More names that it has in all of its networks. A service whose own name is the same goes first. Absent: none. */
+  /** Additional names in all of the service's networks. Another service's own name takes precedence over them. */
   readonly names?: readonly string[];
-  /** What its tasks call other services, by their full names; absent: nothing of their own. */
+  /**
+   * Aliases that this service's tasks use for other services, which are identified by full name. Absent if there are
+   * none.
+   */
   readonly links?: readonly ServiceLink[];
   readonly ports: readonly PublishedPort[];
-  /** Named ports, for SRV records: `_http._tcp.web`. */
+  /** Named ports, for SRV records such as `_http._tcp.web`. */
   readonly namedPorts: readonly { readonly name: string; readonly port: number; readonly protocol: PortProtocol }[];
-  /** TCP ports at which callers wake it, where it may fall asleep; absent: never. */
+  /** The TCP ports on which a connection wakes the service. Absent if it never sleeps. */
   readonly waking?: readonly number[];
-  /** Absent: every member of its networks may call every port. */
+  /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */
   readonly policy?: readonly PolicyRule[];
-  /** By slot, then id. */
+  /** Sorted by slot, then by id. */
   readonly endpoints: readonly Endpoint[];
 };
 
-/** One network. Its members are the endpoints of the services that name it. Key "network/<name>". */
+/** One network. Its members are the endpoints of the services that list it. Key: "network/<name>". */
 export type NetworkRoutes = {
   readonly kind: "network";
   readonly name: string;
-  /** Its members reach nothing outside the cluster by it. */
+  /** If true, the network gives its members no access to addresses outside the cluster. */
   readonly internal: boolean;
 };
 
-/** Hosts and paths that lead to a service, which has its endpoints in a section of its own. Key "ingress/<service id>". */
+/**
+ * The hosts and paths that are routed to a service. Its endpoints are in its ServiceRoutes section. Key:
+ * "ingress/<service id>".
+ */
 export type IngressRoutes = {
   readonly kind: "ingress";
   readonly serviceId: ServiceId;
   /** Full name of the service. */
   readonly name: string;
-  /** All its routes answer 503 with a page. */
+  /** If true, all routes respond with status 503 and the maintenance page. */
   readonly maintenance: boolean;
   readonly routes: readonly IngressSpec[];
 };
 
-/** What a host name is served with. Key "secret/certificate/<name>". */
+/** A TLS certificate for the ingress. Key: "secret/certificate/<name>". */
 export type CertificateRoutes = {
   readonly kind: "certificate";
-  /** The host itself, or the name that its user gave it. */
+  /** The host name, or the name that the user chose. */
   readonly name: string;
-  /** Names that it is shown for: `shop.example.com`, `*.example.com`. */
+  /** The host names that it is served for, such as `shop.example.com` or `*.example.com`. */
   readonly hosts: readonly string[];
   /** PEM of the certificate, its chain, and its private key. */
   readonly pem: string;
 };
 
-/** What an ACME server asks over HTTP for, on any node. One section, key "challenge", absent while nothing is asked. */
+/**
+ * The HTTP-01 challenges that an ACME server may request from any node. One section, with the key "challenge". Absent
+ * while no challenge is pending.
+ */
 export type ChallengeRoutes = {
   readonly kind: "challenge";
   readonly answers: readonly { readonly token: string; readonly answer: string }[];
 };
 
-/** More kinds stand beside these as what nodes do with routes grows. Keys that begin with "secret/" are never written to a node's disk. */
+/**
+ * Any section of the routes. Later versions may add kinds. Sections whose key begins with "secret/" are never written
+ * to a node's disk.
+ */
 export type RoutesSection =
   | MeshRoutes
   | ServiceRoutes
@@ -139,7 +165,10 @@ export type Routes = {
   readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: RoutesSection }>>;
 };
 
-/** From what the agent holds to what it must hold. `base` absent: this is everything, forget what you had. */
+/**
+ * The changes from the agent's stored version (`base`) to a new version. Without `base`, it is a full snapshot that
+ * replaces all stored routes.
+ */
 export type RoutesDelta = WorkPosition & {
   readonly base?: WorkPosition;
   readonly put: Routes["sections"];

@@ -1,17 +1,20 @@
-// How many tasks a service shall have now that may fall asleep. Pure.
+// Calculates the number of replicas of a service that can sleep (scale to zero) when idle. Pure.
 
 import type { Service } from "./records.ts";
 
 export const MIN_IDLE_MS = 10_000;
-/** For each of them every agent keeps a listener. */
+/** Limited because every agent keeps a listener for each port that wakes a service. */
 export const MAX_WAKING_PORTS = 20;
 
-/** What its user said, or fewer while it is asleep; undefined for a service that is not replicated. */
+/**
+ * Returns the configured number of replicas, or fewer while the service sleeps. Returns undefined if the service is not
+ * replicated.
+ */
 export function wantedReplicas({ mode, asleep }: Pick<Service, "mode" | "asleep">): number | undefined {
   return mode.kind === "replicated" ? Math.min(asleep ?? mode.replicas, mode.replicas) : undefined;
 }
 
-/** The same service, awake. */
+/** Returns the service without its `asleep` field. */
 export function awake<Kind extends Pick<Service, "asleep">>({ asleep: _asleep, ...rest }: Kind): Omit<Kind, "asleep"> {
   return rest;
 }

@@ -1,5 +1,5 @@
-// Secrets: a name, and the value that it has now. Services keep the id of the value that they were deployed with, so a changed value is a change
-// of the service. Pure.
+// Defines secrets, each with a name and a current value. A service stores the id of the value that it was deployed
+// with, so a new value changes the service. Pure.
 
 import { MAX_SECRET_BYTES } from "../../contract/words.ts";
 import type { Id, WallMs } from "./ids.ts";
@@ -12,33 +12,36 @@ export type Secret = {
   readonly index: number;
   /** Unique in the cluster. */
   readonly name: string;
-  /** The stack whose file declares it; absent for one that stacks share. */
+  /** The stack whose Compose file declares the secret. Absent if stacks share it. */
   readonly stack?: string;
   readonly labels?: Labels;
-  /** Id of the `SecretValue` that it has now. */
+  /** The id of the current `SecretValue`. */
   readonly value: string;
   readonly createdAtMs: WallMs;
   readonly updatedAtMs: WallMs;
 };
 
-/** A value, sealed. It never changes. */
+/** An encrypted, immutable value of a secret. */
 export type SecretValue = {
-  /** A digest with the cluster's key: the same for the same name and value, and without the key nobody can check a guess. */
+  /**
+   * A digest keyed with the cluster's key. The same name and value give the same id, but a guessed value cannot be
+   * checked without the key.
+   */
   readonly id: string;
-  /** Of the value in base64. */
+  /** The base64 form of the value, encrypted. */
   readonly sealed: string;
-  /** Whether an environment variable can hold it. */
+  /** Whether the value is valid in an environment variable. */
   readonly isText: boolean;
 };
 
-/** What is wrong with a value, as the end of a sentence; undefined if nothing is. */
+/** Returns the end of an error sentence ("is empty") if the value is invalid, otherwise undefined. */
 export function secretFault(bytes: Uint8Array): string | undefined {
   if (bytes.length === 0) return "is empty";
   if (bytes.length < MAX_SECRET_BYTES) return undefined;
   return `has ${Math.ceil(bytes.length / 1024)} KB, and a secret must be smaller than ${MAX_SECRET_BYTES / 1024} KB`;
 }
 
-/** Whether an environment variable can hold a value. */
+/** Whether the value is valid in an environment variable: UTF-8 without NUL bytes. */
 export function isVariableText(bytes: Uint8Array): boolean {
   if (bytes.includes(0)) return false;
   try {
@@ -52,7 +55,7 @@ export function isVariableText(bytes: Uint8Array): boolean {
 /** One use of a secret in a container. */
 export type SecretUse = { readonly secret: string; readonly value?: string };
 
-/** The secrets that a container has, as files and in variables. */
+/** Returns the secrets that a container uses as files or environment variables. */
 export function secretUses({
   mounts,
   secretEnv = [],
@@ -60,7 +63,7 @@ export function secretUses({
   return [...mounts.flatMap((mount) => (mount.kind === "secret" ? [mount] : [])), ...secretEnv];
 }
 
-/** Ids of the values that containers have. */
+/** Returns the ids of the secret values that the containers use. */
 export function secretValuesOf(containers: Iterable<Pick<ContainerSpec, "mounts" | "secretEnv">>): ReadonlySet<string> {
   const ids = new Set<string>();
   for (const container of containers)

@@ -1,4 +1,5 @@
-// What a user asks for, as core sees it: the shapes are those of the contract, where each stands once. Here are the questions about them. Pure.
+// Re-exports the types of service specifications from the contract, and adds their defaults, limits and predicates.
+// Pure.
 
 import type { ServiceMode } from "../../contract/service-spec.ts";
 
@@ -13,21 +14,24 @@ export {
 
 export const MAX_PRIORITY = 1_000;
 /**
- * The settle time of a specification that says none. It is part of the template's hash, so it stays as it is: a task with it is ready when it
- * listens, and after this time only where no port is known.
+ * The default minimum ready time. It is part of the template hash, so it must not change. With this default, a task is
+ * ready as soon as it listens; the time applies only if no port is known.
  */
 export const DEFAULT_SETTLE_MS = 1_000;
-/** How long open connections may go on unless a service says otherwise. */
+/** The default time that open connections may continue when a task stops. */
 export const DEFAULT_DRAIN_MS = 30_000;
-/** Nobody waits for the end of a task for longer. */
+/** Upper limit for the connection drain time. */
 export const MAX_DRAIN_MS = 3_600_000;
 
-/** Whether services of this mode end by themselves. */
+/** Whether services of this mode are jobs, which run to completion. */
 export function isJobMode(mode: ServiceMode): boolean {
   return mode.kind === "replicated-job" || mode.kind === "global-job";
 }
 
-/** Whether a volume lives on one node's disk, so that its tasks must run there. NFS and the like can be mounted anywhere. */
+/**
+ * Whether the volume is on one node's disk, so that its tasks must run there. NFS and CIFS volumes can be mounted on
+ * any node.
+ */
 export function isPinnedVolume(volume: {
   readonly driver: string;
   readonly driverOpts: Readonly<Record<string, string>>;

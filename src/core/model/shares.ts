@@ -1,6 +1,7 @@
-// Weights say only how they stand to each other: 100 and 100 are 1 and 1. Pure.
+// Calculates the greatest common divisor, to reduce load-balancing weights. Only their ratio matters: 100 and 100 equal
+// 1 and 1. Pure.
 
-/** The greatest number that divides all of these; 1 for none. */
+/** Returns the greatest common divisor of all weights, or 1 if there are none. */
 export function commonDivisor(weights: readonly number[]): number {
   return weights.reduce(greatestDivisor, 0) || 1;
 }

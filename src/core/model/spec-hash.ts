@@ -1,16 +1,17 @@
-// Identity of a service's spec: over what it means, not how it was written. Replicas are left out, because scaling is no new version. Pure.
+// Hashes a service's spec in canonical form, so that key order does not matter. The number of replicas is excluded,
+// because scaling creates no new version. Pure.
 
 import { canonicalJson } from "./canonical.ts";
 import type { ServiceMode, ServiceSpec } from "./service-spec.ts";
 
 export type SpecHashes = {
-  /** Over everything but the number of replicas: a difference is a new version. */
+  /** Hash of the whole spec except the number of replicas. A different hash means a new version. */
   readonly hash: string;
-  /** Over the template: only a difference here replaces tasks. */
+  /** Hash of the task template. Tasks are replaced only if this changes. */
   readonly templateHash: string;
 };
 
-/** `hash`: a digest of a text, such as SHA-256 in hex. */
+/** `hash` returns the digest of a text, such as SHA-256 in hex. */
 export function specHashes(spec: ServiceSpec, hash: (text: string) => string): SpecHashes {
   return {
     hash: hash(canonicalJson({ ...spec, mode: withoutCount(spec.mode) })),

@@ -1,4 +1,4 @@
-// IPv4 pools and the /24 that each node gets of one. Pure.
+// Divides the cluster's IPv4 address pool into a /24 subnet for each node and a range for service addresses. Pure.
 
 import { DavitError } from "./errors.ts";
 
@@ -22,31 +22,36 @@ function maskOf(address: number, bits: number): number {
   return bits === 0 ? 0 : (address & (0xffffffff << (32 - bits))) >>> 0;
 }
 
-/** Whether an IPv4 address is of a network; what is no IPv4 address is of none. */
+/** Whether the address is inside the network. Returns false if it is not an IPv4 address. */
 export function contains(cidr: Cidr, address: string): boolean {
   if (!/^\d+\.\d+\.\d+\.\d+$/.test(address)) return false;
   return maskOf(parseCidr(`${address}/32`).base, cidr.bits) === cidr.base;
 }
 
-/** "10.210.3.0/24". */
+/** Formats a network, such as "10.210.3.0/24". */
 export function renderCidr(cidr: Cidr): string {
   return `${renderAddress(cidr.base)}/${cidr.bits}`;
 }
 
-/** "10.210.3.10" from a 32-bit number. */
+/** Formats a 32-bit number as an address, such as "10.210.3.10". */
 export function renderAddress(address: number): string {
   return [24, 16, 8, 0].map((shift) => (address >>> shift) & 0xff).join(".");
 }
 
-/** Bits of a node's subnet: 254 addresses, more than the engine is asked to run on one host. */
+/**
+ * Prefix length of a node's subnet. Its 254 addresses are more than the containers that one host is expected to run.
+ */
 export const NODE_SUBNET_BITS = 24;
 
-/** The last part of the pool, one in so many, that services' addresses come from. */
+/** Service addresses use the last 1/2^3 (one eighth) of the pool. */
 const SERVICE_SHARE_BITS = 3;
-/** Marks and link addresses are made of a node's number, in one byte. */
+/** A node's number must fit in one byte, because firewall marks and link addresses are derived from it. */
 const MAX_NODE_NUMBER = 254;
 
-/** A pool must give several nodes a subnet, leave a part for services, and stay within private use. Throws `invalid_input`. */
+/**
+ * Parses an address pool and checks its size: it must hold several node subnets and the service range, and be no larger
+ * than a private range (/8). Throws `invalid_input`.
+ */
 export function checkPool(text: string): Cidr {
   const pool = parseCidr(text);
   const most = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
@@ -58,7 +63,7 @@ export function checkPool(text: string): Cidr {
   return pool;
 }
 
-/** The part of a pool that services' addresses come from; no node gets a subnet of it. */
+/** Returns the part of the pool that is used for service addresses. No node subnet overlaps it. */
 export function servicePool(pool: Cidr): Cidr {
   const size = 2 ** (32 - pool.bits);
   const share = 2 ** SERVICE_SHARE_BITS;
@@ -71,17 +76,17 @@ function lastNumber(pool: Cidr): number {
   return Math.min(count - 1, MAX_NODE_NUMBER);
 }
 
-/** Index of a node's subnet in the pool, 1–254. */
+/** Returns the index of a node's subnet in the pool, 1–254. */
 export function nodeNumber(pool: Cidr, subnet: string): number {
   return (parseCidr(subnet).base - pool.base) / 2 ** (32 - NODE_SUBNET_BITS);
 }
 
-/** A node's own address on the mesh, of the zeroth subnet, which no node gets. */
+/** Returns a node's address on the mesh. It is in subnet 0 of the pool, which no node gets. */
 export function meshAddress(pool: Cidr, subnet: string): string {
   return renderAddress(pool.base + nodeNumber(pool, subnet));
 }
 
-/** The first subnet of the pool after its zeroth that nobody has. Undefined when the pool is used up. */
+/** Returns the first free subnet after subnet 0, or undefined if the pool is exhausted. */
 export function nextSubnet(pool: Cidr, taken: ReadonlySet<string>): string | undefined {
   const size = 2 ** (32 - NODE_SUBNET_BITS);
   for (let at = 1; at <= lastNumber(pool); at++) {
@@ -91,7 +96,10 @@ export function nextSubnet(pool: Cidr, taken: ReadonlySet<string>): string | und
   return undefined;
 }
 
-/** The first free address for a service after the one given last, round the pool. Undefined when all are in use. */
+/**
+ * Returns the first free service address after `last`, wrapping around at the end of the range. Returns undefined if
+ * all are in use.
+ */
 export function nextServiceAddress(
   pool: Cidr,
   taken: ReadonlySet<string>,
@@ -99,7 +107,7 @@ export function nextServiceAddress(
 ): string | undefined {
   const { base, bits } = servicePool(pool);
   const size = 2 ** (32 - bits);
-  // neither the network's own address nor its broadcast
+  // the loop skips the network address and the broadcast address
   const from = last === undefined ? 0 : parseCidr(`${last}/32`).base - base;
   for (let step = 1; step <= size; step++) {
     const at = (from + step) % size;

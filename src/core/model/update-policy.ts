@@ -1,10 +1,10 @@
-// How a service is changed from one version to another, and back: the shapes of the contract, and what core adds to them. Pure.
+// Re-exports the types of update and rollback policies from the contract, and adds their defaults. Pure.
 
 import type { UpdatePolicy } from "../../contract/update-policy.ts";
 
 export type * from "../../contract/update-policy.ts";
 
-/** Of a service whose file says nothing about updates. */
+/** The policy of a service whose Compose file has no update settings. */
 export const DEFAULT_UPDATE: UpdatePolicy = {
   parallelism: 1,
   delayMs: 0,
@@ -14,5 +14,5 @@ export const DEFAULT_UPDATE: UpdatePolicy = {
   monitorMs: 5_000,
 };
 
-/** How long a change may make no progress, unless its policy says otherwise. */
+/** The default time that a rollout may go without progress. */
 export const DEFAULT_PROGRESS_DEADLINE_MS = 600_000;

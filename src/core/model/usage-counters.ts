@@ -1,7 +1,7 @@
-// What an agent reads from the kernel and the ingress when the coordinator asks. The agent remembers nothing of it: rates come from two readings.
-// Types only.
+// Defines the usage counters that an agent reads from the kernel and the ingress on the coordinator's request. The
+// agent keeps no history; rates are calculated from two readings. Types only.
 
-/** All but memory only grow. What could not be read is absent. */
+/** All counters except memory only increase. A counter that could not be read is absent. */
 export type Counters = {
   readonly cpuSeconds?: number;
   readonly memoryBytes?: number;
@@ -12,19 +12,19 @@ export type Counters = {
 };
 
 export type TaskCounters = Counters & {
-  /** Each attempt has a new container, which counts from zero. */
+  /** Each attempt has a new container, whose counters start at zero. */
   readonly containerId: string;
-  /** Since the container started. */
+  /** Time since the container started. */
   readonly ageMs: number;
 };
 
 export type UsageReading = {
   readonly bootId: string;
-  /** When it was read, by the node's clock: the time on the way does not change a rate. */
+  /** The time of the reading by the node's boot clock, so that network delay does not affect rates. */
   readonly bootMs: number;
   readonly node: Counters;
-  /** By ID; those that run. */
+  /** The running tasks, by id. */
   readonly tasks: Readonly<Record<string, TaskCounters>>;
-  /** By ID; those with ingress routes. */
+  /** The services that have ingress routes, by id. */
   readonly services: Readonly<Record<string, Counters>>;
 };

@@ -1,45 +1,49 @@
-// The backups of a volume: the last ones, what is to be done now, and when the next ones are due. Data only.
+// Defines the backup state of a volume: the last results, the current operation and the next scheduled times. Data
+// only.
 
 import type { Id, NodeId, VolumeId } from "./ids.ts";
 import type { BackupSpec } from "./service-spec.ts";
 
-/** The variable by which nodes are given the private key for an SFTP server. */
+/** The variable that passes the private key for an SFTP server to a node. */
 export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 
 export type BackupWork = "backup" | "verify" | "restore";
 
-/** Something that is to be done. It is kept until it is over, so that a coordinator that starts in the middle does it again. */
+/** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
 export type BackupRun = {
   readonly id: Id<"backupRun">;
   readonly kind: BackupWork;
   readonly sinceMs: number;
   readonly isScheduled?: true;
-  /** The node where the data is, or is to be. Absent: the only one that has it. */
+  /** The node that has the data or is to receive it. If absent, the only node that has the data is used. */
   readonly nodeId?: NodeId;
-  /** Of a restore: id of the backup, or "latest". */
+  /** For a restore: the id of the backup, or "latest". */
   readonly snapshot?: string;
-  /** How often it has failed; the message says why it did last, or what it waited for. */
+  /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
   readonly failures?: number;
   readonly message?: string;
-  /** Somebody was told that it waits for too long. */
+  /** The overdue event was sent. */
   readonly isOverdue?: true;
 };
 
-/** When a schedule is due next; without a time it never is again. */
+/** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
 export type Due = { readonly schedule: string; readonly atMs?: number };
 
-/** Key: the volume's id. */
+/** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
-  /** The repository that a user named in a command. That of the Compose file comes first. */
+  /** The repository that a user named in a command. A repository in the Compose file takes precedence. */
   readonly repository?: string;
-  /** The repository that has backups, and the secret with its password. It must be there from then on, and is not made anew. */
+  /**
+   * The repository that already holds backups, and the secret with its password. From then on the repository must
+   * exist; davit does not create it again.
+   */
   readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
   readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
-  /** The last trial restore that succeeded. */
+  /** The last successful test restore. */
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
-  /** What failed when it was done last. */
+  /** The error of each operation whose last run failed. */
   readonly failed?: Readonly<Partial<Record<BackupWork, { readonly atMs: number; readonly message: string }>>>;
   readonly due?: Readonly<Partial<Record<"backup" | "verify", Due>>>;
 };

@@ -1,22 +1,26 @@
-// A second copy of volumes on another node, and how often it is renewed. Data only.
+// Defines the record of a volume replica, which holds the data of volumes on a second node, and its default sync
+// interval. Data only.
 
 import type { NodeId, VolumeId, WallMs } from "./ids.ts";
 
 export const DEFAULT_COPY_EVERY_MS = 300_000;
 
-/** Key: the id of the first of its volumes. */
+/** The replica of a group of volumes. Key: the id of the first volume. */
 export type VolumeCopy = {
   readonly id: VolumeId;
-  /** Volumes that one service mounts are copied at one moment, because it needs them together. */
+  /**
+   * Volumes that one service mounts are copied at the same point in time, because the service needs them to be
+   * consistent.
+   */
   readonly volumeIds: readonly VolumeId[];
-  /** Where the copy is. */
+  /** The node that stores the replica. */
   readonly nodeId: NodeId;
-  /** The moment that it shows. Absent: none is complete yet. */
+  /** The time of the replica's snapshot. Absent until the first one is complete. */
   readonly atMs?: WallMs;
-  /** The moment of a newer one that has arrived and takes its place now. */
+  /** The time of a newer snapshot that has arrived and is replacing the current one. */
   readonly arrivedAtMs?: WallMs;
-  /** When the last look at what has changed ended. */
+  /** When the last sync ended. */
   readonly doneAtMs?: WallMs;
-  /** Why the last try failed. */
+  /** The error of the last attempt. */
   readonly failure?: string;
 };

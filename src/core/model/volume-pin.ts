@@ -1,16 +1,25 @@
-// Which nodes have the data of a volume that lives on one node's disk. Data only.
+// Defines the record that lists the nodes with the data of a pinned volume, which is a volume on a node's local disk.
+// Data only.
 
 import type { NodeId, VolumeId } from "./ids.ts";
 
-/** Where a pinned volume's data is. Written by the control loop: at the first placement, and once a task has run with it. Key: the volume's id. */
+/**
+ * The location of a pinned volume's data. The control loop writes it at the first placement, and again once a task has
+ * run with the volume. Key: the volume's id.
+ */
 export type VolumePin = {
   readonly id: VolumeId;
-  /** A removed node may be among them: its host still has the data. */
+  /** May include a removed node whose host still has the data. */
   readonly nodeIds: readonly NodeId[];
-  /** Nodes on which a task has run with the volume: there it must exist, and nothing is started on an empty one. */
+  /**
+   * Nodes on which a task has run with the volume. The volume must exist there: no task starts on an empty replacement.
+   */
   readonly madeOn?: readonly NodeId[];
-  /** Nodes with an old copy that a user gave up: nothing starts on it unless it is asked for. */
+  /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly old?: readonly NodeId[];
-  /** A user gave up a copy: tasks that have ended say nothing of the present one. */
+  /**
+   * Set after a user abandoned data of the volume. Tasks that have ended then no longer prove that the current data
+   * exists.
+   */
   readonly isRenewed?: true;
 };

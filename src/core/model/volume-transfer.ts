@@ -1,19 +1,24 @@
-// Data of volumes on its way to a node. Data only.
+// Defines the record of a transfer of volume data to a node. Data only.
 
 import type { Id, NodeId, VolumeId } from "./ids.ts";
 
-/** Kept until the data is in place, so that a coordinator that starts in the middle continues. Key: its own id. */
+/**
+ * Stored until the data is in place, so that a restarted coordinator continues the transfer. Key: the transfer's id.
+ */
 export type VolumeTransfer = {
   readonly id: Id<"volumeTransfer">;
-  /** Volumes that one service mounts go together. */
+  /** Volumes that one service mounts are transferred together. */
   readonly volumeIds: readonly VolumeId[];
-  /** The node that has the data. Absent: a user uploaded it, and it lies whole on the other node. */
+  /** The source node. Absent if a user uploaded the data, which is then already complete on the node `to`. */
   readonly from?: NodeId;
   readonly to: NodeId;
   readonly startedAtMs: number;
-  /** No task has the volumes until the data is in place. Absent: their services run, and most of the data is copied meanwhile. */
+  /**
+   * If set, no task may use the volumes until the data is in place. Otherwise their services keep running while most of
+   * the data is copied.
+   */
   readonly isHeld?: true;
-  /** Why the last try failed. */
+  /** The error of the last attempt. */
   readonly failure?: string;
   /** How many tries failed while the services were stopped. Absent: none. */
   readonly failedStops?: number;

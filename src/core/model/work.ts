@@ -1,11 +1,11 @@
-// The document a node is given: what it must run. It is cut into sections with a content hash each, so that a change
-// travels as the sections that changed. The agent persists it before acting on it. Pure.
+// Defines assignments: the document that lists the tasks that a node must run. It consists of sections with a content
+// hash each, so that only changed sections are sent. The agent stores it on disk before acting on it. Pure.
 
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
 import type { ContainerSpec, HealthSpec, HealthTime, ResourceSpec, RestartPolicy } from "./service-spec.ts";
 
-/** Everything the agent needs to run one task without asking anyone. */
+/** All data that the agent needs to run one task without the coordinator. */
 export type TaskWork = {
   readonly kind: "task";
   readonly taskId: TaskId;
@@ -15,38 +15,53 @@ export type TaskWork = {
   readonly slot: number;
   readonly specVersion: number;
   readonly templateHash: string;
-  /** running: keep it so; shutdown: stop with grace and keep the container's record; remove: take away all traces. */
+  /**
+   * `running`: keep the task running. `shutdown`: stop it gracefully and keep the container's record. `remove`: delete
+   * the task completely.
+   */
   readonly desired: DesiredState;
-  /** Make its container, and do not start it yet. */
+  /** Create the container, but do not start it yet. */
   readonly onlyPrepare?: true;
-  /** With `onlyPrepare`: start it as soon as these tasks of the node have ended. An older agent waits until `onlyPrepare` is gone. */
+  /**
+   * With `onlyPrepare`: start the container as soon as these tasks on the node have ended. Older agents wait until
+   * `onlyPrepare` is removed.
+   */
   readonly after?: readonly TaskId[];
   readonly container: ContainerSpec;
   readonly resources: ResourceSpec;
   readonly health: HealthSpec;
-  /** Values of `health` that replace those of the image's own HEALTHCHECK; absent: none. */
+  /** The values of `health` that override the image's HEALTHCHECK. Absent if there are none. */
   readonly imageCheck?: readonly HealthTime[];
   readonly restart: RestartPolicy;
-  /** A job's task: ending with 0 is `complete`, not a reason for another attempt. */
+  /** For a job's task, exit code 0 means `complete` and causes no restart. */
   readonly isJob: boolean;
   readonly settleMs: number;
-  /** It is ready when it listens on these, unless its image has a HEALTHCHECK; absent: once it has run for `settleMs`. */
+  /**
+   * The task is ready when it listens on these ports, unless its image has a HEALTHCHECK. If absent, it is ready after
+   * running for `settleMs`.
+   */
   readonly awaits?: AwaitedPorts;
-  /** It runs for so long after the last heartbeat that was confirmed for this work, and not longer; absent: whatever happens. */
+  /**
+   * The task lease: the task may run for this long after the last heartbeat that was confirmed for these assignments.
+   * If absent, there is no limit.
+   */
   readonly leaseMs?: number;
-  /** How long open connections may go on when it shuts down; absent: it is reached by nobody, so nothing is waited for. */
+  /**
+   * How long open connections may continue when the task stops. Absent if the task receives no connections, so there is
+   * no wait.
+   */
   readonly drainMs?: number;
   readonly address: string;
   readonly hostPorts: readonly HostPort[];
-  /** Volumes to have before the container: only those that mounts name. */
+  /** The volumes that the container mounts. They must exist before it is created. */
   readonly volumes: readonly VolumeWork[];
 };
 
-/** TCP ports inside the container, ascending. Either list may be empty. */
+/** TCP ports inside the container, in ascending order. Either list may be empty. */
 export type AwaitedPorts = {
-  /** Published, or led to by routes of the ingress. */
+  /** Ports that are published or are the target of ingress routes. */
   readonly called: readonly number[];
-  /** Only said to be there: nobody may ever listen on them. */
+  /** Ports that are only declared. The container might never listen on them. */
   readonly declared: readonly number[];
 };
 
@@ -56,24 +71,26 @@ export type VolumeWork = {
   readonly driverOpts: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
   readonly external: boolean;
-  /** The data was made here before: if the volume is gone, say so and do not start on an empty one. */
+  /**
+   * The volume was already used on this node. If it is missing, report an error instead of starting on an empty one.
+   */
   readonly mustExist: boolean;
-  /** What a new one begins with, as the parts of a `FolderMount`; absent: nothing. */
+  /** The initial contents of a new volume, as the parts of a `FolderMount`. If absent, it starts empty. */
   readonly parts?: readonly string[];
 };
 
-/** What the node itself must be. One section, key "node". */
+/** The settings of the node itself. One section, with the key "node". */
 export type NodeWork = {
   readonly kind: "node";
   readonly nodeId: NodeId;
   readonly nodeName: string;
-  /** The node's /24; its first address is the bridge's. */
+  /** The node's /24. The bridge gets its first address. */
   readonly subnet: string;
   readonly addressPool: string;
   readonly leaseMs: number;
 };
 
-/** Registry logins; one section, key "logins". Kept in memory and on tmpfs by the agent, never on its disk. */
+/** Registry logins. One section, with the key "logins". The agent keeps it in memory and on tmpfs, never on disk. */
 export type LoginsWork = {
   readonly kind: "logins";
   readonly logins: Readonly<Record<string, { readonly username: string; readonly password: string }>>;
@@ -81,23 +98,26 @@ export type LoginsWork = {
 
 export type WorkSection = TaskWork | NodeWork | LoginsWork;
 
-/** Section keys: "node", "logins", "task/<id>". */
+/** All assignments of one node. The section keys are "node", "logins" and "task/<id>". */
 export type Work = {
   readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: WorkSection }>>;
 };
 
-/** What an agent holds after applying every delta so far. Work is ordered by (epoch, generation). */
+/** The version of a node's assignments or routes. */
 export type WorkPosition = { readonly epoch: number; readonly generation: number };
 
-/** Order of documents: by epoch, then by generation. */
+/** Compares two versions by epoch, then by generation. */
 export function comparePositions(a: WorkPosition, b: WorkPosition): number {
   return a.epoch !== b.epoch ? a.epoch - b.epoch : a.generation - b.generation;
 }
 
-/** From what the agent holds to what it must hold. `base` absent: this is everything, forget what you had. */
+/**
+ * The changes from the agent's stored version (`base`) to a new version. Without `base`, it is a full snapshot that
+ * replaces all stored assignments.
+ */
 export type WorkDelta = WorkPosition & {
   readonly base?: WorkPosition;
-  /** With everything: what was last reported of each of its tasks, for an agent that lost its own memory of them. */
+  /** Only in a full snapshot: the last reported status of each task, for an agent that has lost its state. */
   readonly known?: Readonly<Record<string, TaskStatus>>;
   readonly put: Work["sections"];
   readonly drop: readonly string[];

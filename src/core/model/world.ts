@@ -1,5 +1,6 @@
-// The world: every committed record in memory, keyed by id, plus what is only measured. Planners read it and never write it.
-// `applyChange` is the one way from a committed change to the next world; the mutable twin is owned by the commit queue. Pure.
+// Defines `World`, the planner's read-only input: all committed records in memory, plus live data about nodes that is
+// never stored. Committed changes are applied only through `applyChange`, to the mutable state that the commit queue
+// owns. Pure.
 
 import type { NodeId } from "./ids.ts";
 import { assertNever } from "./invariant.ts";
@@ -7,19 +8,22 @@ import type { Change, RecordKind, RecordKinds } from "./records.ts";
 
 /** All records by kind, then by id. */
 export type State = { readonly [Kind in RecordKind]: ReadonlyMap<string, RecordKinds[Kind]> };
-/** The commit queue's own, mutable view of the same maps. */
+/** A mutable view of the same maps, for the commit queue. */
 export type MutableState = { readonly [Kind in RecordKind]: Map<string, RecordKinds[Kind]> };
 
-/** What the coordinator believes of a node's reachability now; computed by core/lease, never stored. */
+/** A node's current reachability as the coordinator sees it. Computed by core/lease and never stored. */
 export type Presence =
-  /** In contact, lease current. */
+  /** Connected, with a valid lease. */
   | "ready"
-  /** Silent, but its lease has not run out, or it is being tried through another node, or failover is suspended. */
+  /**
+   * Not responding, but not lost yet: its lease is still valid, it is being probed through another node, or failover is
+   * suspended.
+   */
   | "silent"
-  /** The lease ran out and a second try failed: its `keep` tasks are replaced. */
+  /** The lease has expired and the indirect probe has failed. Its tasks with `on_lease_lost: keep` are replaced. */
   | "lost";
 
-/** Figures that a node reports every few seconds; in memory only. */
+/** Metrics that a node reports every few seconds. Kept in memory only. */
 export type Measured = {
   readonly cpuFraction: number;
   readonly memoryUsedBytes: number;
@@ -27,9 +31,9 @@ export type Measured = {
   readonly diskTotalBytes: number;
 };
 
-/** A node's progress with the documents it was given. */
+/** The generations of routes and assignments that a node has applied. */
 export type NodeProgress = {
-  /** Routes generation that the node has applied; a stop by choice waits for it. */
+  /** A planned stop of a task waits until nodes have applied the routes without it. */
   readonly routesApplied: number;
   readonly workApplied: number;
 };
@@ -39,15 +43,21 @@ export type World = {
   readonly presence: ReadonlyMap<NodeId, Presence>;
   readonly measured: ReadonlyMap<NodeId, Measured>;
   readonly progress: ReadonlyMap<NodeId, NodeProgress>;
-  /** Nodes that have not connected since the coordinator started, and are given a moment to; absent: none. */
+  /**
+   * Nodes that have not connected since the coordinator started and are still in their grace period. Absent if there
+   * are none.
+   */
   readonly connecting?: ReadonlySet<NodeId>;
-  /** Nodes whose hosts shut down, as their agents said last; absent: none. */
+  /** Nodes whose agents last reported that the host is shutting down. Absent if there are none. */
   readonly leaving?: ReadonlySet<NodeId>;
-  /** For how long a node has said nothing, in milliseconds of boot time; anew from a start, a stall, and when failover is resumed. 0 of one unknown. */
+  /**
+   * Returns how long a node has been silent, in milliseconds of boot time, or 0 for an unknown node. The count restarts
+   * when the coordinator starts or stalls, and when failover resumes.
+   */
   readonly silentMs: (id: NodeId) => number;
-  /** More than half of the nodes are silent: replace nothing. */
+  /** True while more than half of the nodes are silent. No task is replaced then. */
   readonly failoverSuspended: boolean;
-  /** Generation of the newest routes; 0 while there are no routes. */
+  /** The generation of the newest routes, or 0 if there are none yet. */
   readonly routesGeneration: number;
 };
 
@@ -84,7 +94,7 @@ export const RECORD_KINDS: readonly RecordKind[] = [
   "clusterKey",
 ];
 
-/** A state without records. */
+/** Creates a state without records. */
 export function emptyState(): MutableState {
   return {
     cluster: new Map(),
@@ -120,9 +130,9 @@ export function emptyState(): MutableState {
   };
 }
 
-/** A copy that shares the (immutable) records: what a planner's test or a dry run may change. */
+/** Returns a shallow copy that a planner test or a dry run may change. The immutable records are shared. */
 export function copyState(state: State): MutableState {
-  // a map made of a map is copied whole, far faster than record by record
+  // `new Map(map)` is much faster than copying record by record
   return Object.fromEntries(RECORD_KINDS.map((kind) => [kind, new Map<string, unknown>(state[kind])])) as MutableState;
 }
 
@@ -145,7 +155,7 @@ export function applyChanges(state: MutableState, changes: readonly Change[]): v
   for (const change of changes) applyChange(state, change);
 }
 
-/** Key of a service version's record. */
+/** Returns the key of a service version's record. */
 export function versionKey(serviceId: string, version: number): string {
   return `${serviceId}/${version}`;
 }

@@ -1,5 +1,5 @@
-// What is allocated on each node: resources, host ports, addresses, volumes, and tasks by service. It is computed from the state when a
-// plan starts. Each placement of the plan updates it, so that no node gets more than it has. Each plan has its own.
+// Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
+// computes its own instance from the state and updates it with every placement, so that no node is overcommitted.
 
 import { failedAttempts, isEnded, isOver } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
@@ -10,11 +10,11 @@ import { type State, versionKey } from "../model/world.ts";
 import { templateKeyOf, type NodeUsage, type Pin } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
-/** A node ranks last for a version after this many failed attempts within this time. */
+/** A node ranks last for a version after this many failed attempts within the window below. */
 const SEVERAL_FAILURES = 3;
 const FAILURES_COUNT_MS = 600_000;
 
-/** Eligible nodes for a request, the best first. */
+/** The eligible nodes for a placement request, best first. */
 export type RankedNodes = {
   readonly request: PlacementRequest;
   readonly isBetter: (a: NodeUsage, b: NodeUsage) => boolean;
@@ -26,23 +26,23 @@ export class ClusterUsage {
   readonly #hasRoutes: boolean;
   readonly #usages = new Map<NodeId, NodeUsage>();
   readonly #pins = new Map<string, Pin>();
-  /** Names of volumes that this plan makes. */
+  /** Names of the volumes that this plan creates. */
   readonly #made = new Set<string>();
   readonly #settled = new Map<ServiceId, Set<NodeUsage>>();
   #byName: ReadonlyMap<string, ServiceId> | undefined;
   #refusers: ReadonlyMap<string, readonly ServiceId[]> | undefined;
   #bySlot: ReadonlyMap<string, readonly Task[]> | undefined;
-  /** Tasks that this plan ends. */
+  /** Tasks that this plan stops. */
   readonly #ending = new Set<TaskId>();
   readonly #failing = new Map<string, ReadonlySet<NodeId>>();
   #byVersion: ReadonlyMap<string, readonly Task[]> | undefined;
   #byNode: ReadonlyMap<NodeId | undefined, readonly Task[]> | undefined;
-  /** The ranking for the last placed task: the next task usually has the same template. */
+  /** The cached ranking for the last placed task. The next task usually has the same template. */
   ranked: RankedNodes | undefined;
-  /** Nodes whose allocations changed since the ranking. Whoever updates the ranking clears this. */
+  /** Nodes whose allocations changed since the last ranking. The code that updates the ranking clears this set. */
   readonly changed = new Set<NodeUsage>();
 
-  /** `hasRoutes`: nodes route by address, so an address is free only when all nodes have dropped it. */
+  /** `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. */
   constructor(state: State, hasRoutes: boolean) {
     this.#state = state;
     this.#hasRoutes = hasRoutes;
@@ -71,24 +71,24 @@ export class ClusterUsage {
     return this.#byName.get(name);
   }
 
-  /** Services with required anti-affinity to this one, whether or not they have tasks yet. */
+  /** Returns the services that have required anti-affinity to the named service, even if they have no tasks yet. */
   refusersOf(name: string): readonly ServiceId[] {
     this.#refusers ??= refusersByName(this.#state);
     return this.#refusers.get(name) ?? [];
   }
 
-  /** Nodes with tasks of a service that are not stopping, placed by this plan or earlier. */
+  /** Returns the nodes that have non-terminating tasks of a service, placed by this plan or earlier. */
   nodesWith(id: ServiceId): Iterable<NodeUsage> {
     return this.#settled.get(id) ?? [];
   }
 
-  /** The tasks of a slot before this plan. */
+  /** Returns the tasks that a slot had before this plan. */
   tasksOf(id: ServiceId, slot: number): readonly Task[] {
     this.#bySlot ??= Map.groupBy(this.#state.task.values(), (task) => `${task.serviceId}/${task.slot}`);
     return this.#bySlot.get(`${id}/${slot}`) ?? [];
   }
 
-  /** Tasks that used resources of a node before this plan. */
+  /** Returns the tasks that used a node's resources before this plan. */
   tasksOn(id: NodeId): readonly Task[] {
     this.#byNode ??= Map.groupBy(
       [...this.#state.task.values()].filter((task) => !isOver(this.#state, task)),
@@ -97,7 +97,7 @@ export class ClusterUsage {
     return this.#byNode.get(id) ?? [];
   }
 
-  /** Nodes on which a version failed several times recently, in any slot: the node may be the cause. */
+  /** Returns the nodes on which a version recently failed several times, in any slot. Such a node may be the cause. */
   failingNodes(id: ServiceId, version: number, nowMs: number): ReadonlySet<NodeId> {
     const key = versionKey(id, version);
     const known = this.#failing.get(key);
@@ -114,7 +114,7 @@ export class ClusterUsage {
     return found;
   }
 
-  /** Reserves resources for a task that gets them when others have stopped. */
+  /** Reserves resources for a task that will get them once other tasks have stopped. */
   reserve(usage: NodeUsage, { cpus, memoryBytes, generic }: ResourceAmounts): void {
     this.changed.add(usage);
     usage.cpus += cpus;
@@ -123,7 +123,7 @@ export class ClusterUsage {
       usage.generic.set(kind, (usage.generic.get(kind) ?? 0) + amount);
   }
 
-  /** Reserves addresses that some node may still route to. */
+  /** Reserves quarantined addresses, because some node may still route to them. */
   #holdFreed(): void {
     const bySubnet = new Map([...this.#usages.values()].map((usage) => [prefixOf(usage.node.subnet), usage]));
     for (const { id, generation = Infinity } of this.#state.freedAddress.values()) {
@@ -134,7 +134,10 @@ export class ClusterUsage {
     }
   }
 
-  /** Allocates what a task uses on its node. An ended task only keeps its address from being reused soon. */
+  /**
+   * Allocates a task's resources on its node. A task that has released its resources only keeps its address from being
+   * reused too soon.
+   */
   take(task: Task, nodeId: NodeId): void {
     const usage = this.#usages.get(nodeId);
     if (usage === undefined) return;
@@ -148,7 +151,10 @@ export class ClusterUsage {
     for (const port of task.hostPorts) usage.ports.push({ port, taskId: task.id, serviceId: task.serviceId });
   }
 
-  /** This plan stops a task. It uses its resources until it has stopped, but does not count for affinity any more. */
+  /**
+   * Records that this plan stops a task. The task keeps its resources until it has stopped, but no longer counts for
+   * affinity.
+   */
   end(task: Task): void {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
     const isCompany = task.desired === "running" && !this.isEnding(task) && usage !== undefined;
@@ -159,12 +165,12 @@ export class ClusterUsage {
     this.#ending.add(task.id);
   }
 
-  /** Whether a task is stopping, because of this plan or an earlier one. */
+  /** Whether a task is being stopped, by this plan or an earlier one. */
   isEnding({ id, withdrawal }: Task): boolean {
     return withdrawal !== undefined || this.#ending.has(id);
   }
 
-  /** Calls `ask` as if this task were not on its node, to check whether a replacement would fit in its place. */
+  /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */
   without<Answer>(task: Task, ask: () => Answer): Answer {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
     if (usage === undefined || isOver(this.#state, task)) return ask();
@@ -184,12 +190,15 @@ export class ClusterUsage {
     }
   }
 
-  /** Calls `ask` as if none of these tasks were there. */
+  /** Calls `query` as if none of these tasks were on their nodes. */
   withoutAll<Answer>(tasks: readonly Task[], ask: () => Answer): Answer {
     return tasks.reduce((rest, task) => () => this.without(task, rest), ask)();
   }
 
-  /** Its container has ended for good. A completed task stays in its slot, and should still "run". */
+  /**
+   * Whether the task's container has exited for good. A completed task stays in its slot, and its desired state remains
+   * "running".
+   */
   #hasEnded({ id }: Task): boolean {
     return isEnded(this.#state.taskStatus.get(id));
   }
@@ -207,7 +216,10 @@ export class ClusterUsage {
     if (!this.isEnding(task)) this.#countCompany(usage, task, version, sign);
   }
 
-  /** The task on the same node whose place a prepared task takes. Until that has ended, both need one place. */
+  /**
+   * Returns the task on the same node that a prepared task replaces. Until that task has terminated, the two count as
+   * one.
+   */
   #placeTakenBy({ onlyPrepare, replaces, nodeId }: Task): Task | undefined {
     const other = onlyPrepare === true ? this.#state.task.get(replaces ?? "") : undefined;
     return other?.nodeId === nodeId && other !== undefined && !this.#hasEnded(other) ? other : undefined;
@@ -256,7 +268,7 @@ export class ClusterUsage {
     return this.#state.serviceVersion.get(versionKey(serviceId, number));
   }
 
-  /** The resources that a task reserves. While its limits change, the larger of both sizes counts. */
+  /** Returns the resources that a task reserves. During a resize, the larger of the old and new amounts counts. */
   #reservedBy(task: Task, version: ServiceVersion | undefined): ResourceAmounts | undefined {
     const now = version?.spec.template.resources.reservations;
     if (now === undefined || task.resize === undefined) return now;
@@ -269,19 +281,19 @@ export class ClusterUsage {
     };
   }
 
-  /** Those of the named volumes that are local, with the nodes that have their data. */
+  /** Returns those of the named volumes that are pinned, with the nodes that hold their data. */
   pinsOf(names: readonly string[]): readonly Pin[] {
     if (names.length === 0) return [];
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
 
-  /** Old data of these volumes that must still be deleted. */
+  /** Returns the pending deletions of stale data for these volumes. */
   deletionsOf(names: readonly string[]): readonly VolumeDeletion[] {
     const { volumeDeletion } = this.#state;
     return volumeDeletion.size === 0 ? [] : names.flatMap((name) => volumeDeletion.get(name) ?? []);
   }
 
-  /** This plan makes a volume. False if it did so already. */
+  /** Records a volume that this plan creates. Returns false if it was already recorded. */
   addVolume(volume: Volume): boolean {
     if (this.#made.has(volume.name)) return false;
     this.#made.add(volume.name);
@@ -289,14 +301,14 @@ export class ClusterUsage {
     return true;
   }
 
-  /** A volume's data is on this node from now on. */
+  /** Records that a volume's data is on this node from now on. */
   pin(name: string, nodeId: NodeId): void {
     const pin = this.#pins.get(name);
     if (pin !== undefined) this.#pins.set(name, { ...pin, nodeIds: [...pin.nodeIds, nodeId] });
   }
 }
 
-/** What an amount exceeds another one by. */
+/** Returns the amount by which `needed` exceeds `covered`, for each resource. */
 function beyond(wanted: ResourceAmounts | undefined, taken: ResourceAmounts | undefined): ResourceAmounts | undefined {
   if (wanted === undefined || taken === undefined) return wanted;
   const generic = Object.entries(wanted.generic).map(([kind, amount]): [string, number] => [
@@ -329,7 +341,7 @@ function hold(usage: NodeUsage, address: string, isHeld: boolean, sinceMs: numbe
   });
 }
 
-/** The first three numbers of an address or subnet, such as "10.210.3". */
+/** Returns the first three octets of an address or subnet, such as "10.210.3". */
 function prefixOf(address: string): string {
   return address.slice(0, address.lastIndexOf("."));
 }

@@ -1,6 +1,6 @@
-// Placement constraints: how users write them (`node.labels.zone in (a, b)`, `node.labels.disk_gb >= 500`), which attributes a node has, and
-// whether a node meets one. A value may be a pattern with * and ?, or a network for addresses. Patterns come from users, so they are
-// matched in a time linear in the product of the lengths. Pure.
+// Parses, validates and evaluates placement constraints such as `node.labels.zone in (a, b)` or `node.labels.disk_gb >=
+// 500`. A value may be a pattern with * and ?, or a CIDR network for addresses. Patterns are user input, so matching
+// takes time proportional to pattern length times value length at worst. Pure.
 
 import { assertNever } from "../model/invariant.ts";
 import { nearest } from "../model/nearest.ts";
@@ -10,10 +10,16 @@ import { parseCidr } from "../model/subnets.ts";
 
 type Test = (value: string | undefined) => boolean;
 
-/** What a constraint comes to, made once for each: it is asked of every node. Records never change, so neither does this. */
+/**
+ * Caches the compiled predicate of each constraint, because it is evaluated for every node. Records are immutable, so
+ * the cache is never stale.
+ */
 const TESTS = new WeakMap<Constraint, Test>();
 
-/** Whether a node meets a constraint. An absent value equals nothing: `!=` and `notin` hold for it, comparisons do not. */
+/**
+ * Whether a node meets a constraint. A missing attribute equals nothing: `!=` and `notin` are true for it, numeric
+ * comparisons are false.
+ */
 export function meets(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
   let test = TESTS.get(constraint);
   if (test === undefined) {
@@ -61,7 +67,9 @@ function not(test: Test): Test {
   return (actual) => !test(actual);
 }
 
-/** "lacks label disk=ssd", "has label gpu": what keeps a node from meeting a constraint, for one node and for several. */
+/**
+ * Describes why a node fails a constraint, such as "lacks label disk=ssd" or "has label gpu", in singular and plural.
+ */
 export function describeUnmet({ attribute, operator, value }: Constraint): {
   readonly one: string;
   readonly several: string;
@@ -82,7 +90,7 @@ export function requiredLabel({ attribute, operator, value }: Constraint): NodeL
   return name !== undefined && operator === "==" && /^[\w./-]+$/.test(value) ? { name, value } : undefined;
 }
 
-/** Whether a node can run one of the platforms ("linux/amd64"); empty means any. */
+/** Whether a node can run one of the platforms, such as "linux/amd64". An empty list allows any platform. */
 export function runsPlatform(platforms: readonly string[], status: NodeStatus | undefined): boolean {
   if (platforms.length === 0) return true;
   return platforms.some((platform) => {
@@ -92,7 +100,7 @@ export function runsPlatform(platforms: readonly string[], status: NodeStatus | 
   });
 }
 
-/** A decimal number: what comparisons can be made with. */
+/** Matches the decimal numbers that comparison operators accept. */
 const DECIMAL = /^-?\d+(\.\d+)?$/;
 
 const SIGNS = /^\s*([^\s=!<>~]+)\s*([=!<>~]+)\s*(.*?)\s*$/;
@@ -114,7 +122,7 @@ const OTHER_SIGNS: Readonly<Record<string, ConstraintOperator>> = {
 
 export type ParsedConstraint = { readonly constraint: Constraint } | { readonly problem: string };
 
-/** Reads one constraint. A problem is a sentence that names the text, and the nearest thing that is right. */
+/** Parses one constraint. On failure, `problem` quotes the text and suggests the closest valid form. */
 export function parseConstraint(text: string): ParsedConstraint {
   const parsed = split(text);
   if ("problem" in parsed) return parsed;
@@ -150,18 +158,18 @@ function made(attribute = "", operator: ConstraintOperator, value: string): Pars
   return { constraint: { attribute, operator, value } };
 }
 
-/** Values of `in` and `notin`, each once. */
+/** Returns the distinct values of an `in` or `notin` list. */
 function valuesIn(value: string): readonly string[] {
   return [...new Set(value.split(",").map((one) => one.trim()))].filter((one) => one !== "");
 }
 
-/** As it would be written. */
+/** Formats a constraint as a user would write it. */
 export function renderConstraint({ attribute, operator, value }: Constraint): string {
   if (operator === "exists" || operator === "!exists") return `${attribute} ${operator}`;
   return `${attribute} ${operator} ${operator === "in" || operator === "notin" ? `(${value})` : value}`;
 }
 
-/** What is wrong with a constraint, however it came; undefined if nothing is. */
+/** Validates a constraint from any source. Returns an error message, or undefined if it is valid. */
 export function constraintProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
   const text = renderConstraint(constraint);
@@ -193,7 +201,10 @@ export function constraintProblem(constraint: Constraint): string | undefined {
   }
 }
 
-/** The coordinator is no node, so files that were made for Swarm may ask for what can never be. */
+/**
+ * Rejects role constraints that no node can meet. Files written for Swarm may ask for a manager, but the coordinator is
+ * not a node.
+ */
 function roleProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
   if (attribute !== "node.role" || (operator === "==") === (value.toLowerCase() === "worker")) return undefined;
@@ -204,7 +215,7 @@ const FIXED = ["node.id", "node.hostname", "node.role", "node.ip", "node.platfor
 const LABELLED = ["node.labels", "engine.labels"] as const;
 const LABEL = /^[A-Za-z0-9_./-]+$/;
 
-/** The value of an attribute on a node; undefined when the node has none. */
+/** Returns the value of a node's attribute, or undefined if the node does not have it. */
 export function attributeOf(node: Node, status: NodeStatus | undefined, attribute: string): string | undefined {
   if (attribute.startsWith("node.labels.")) return node.labels[attribute.slice("node.labels.".length)];
   if (attribute.startsWith("engine.labels.")) return status?.engineLabels[attribute.slice("engine.labels.".length)];
@@ -226,7 +237,10 @@ export function attributeOf(node: Node, status: NodeStatus | undefined, attribut
   }
 }
 
-/** What is wrong with the name of an attribute, with the nearest one that there is; undefined if nothing is. */
+/**
+ * Validates an attribute name. Returns an error message that suggests the closest known name, or undefined if the name
+ * is valid.
+ */
 export function attributeProblem(attribute: string): string | undefined {
   const [first = "", second = "", ...rest] = attribute.split(".");
   const family = `${first}.${second}`;
@@ -239,7 +253,7 @@ export function attributeProblem(attribute: string): string | undefined {
   return `'${attribute}' is not an attribute of a node${near === undefined ? known : `; did you mean ${near}?`}`;
 }
 
-/** What is wrong with a constraint's value; undefined if nothing is. */
+/** Validates a constraint's value. Returns an error message, or undefined if it is valid. */
 function patternProblem(attribute: string, pattern: string): string | undefined {
   if (pattern === "") return "its value is empty";
   if (/(^|[^\\])(\\\\)*\\$/.test(pattern))
@@ -254,7 +268,10 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
   return networkOf(pattern) === undefined ? `'${pattern}' is not an IPv4 network: write 10.0.0.0/8` : undefined;
 }
 
-/** Whether a value is what a pattern says. `attribute` decides how values are written: addresses, architectures. */
+/**
+ * Returns a function that matches values against a pattern. `attribute` selects the special handling of addresses and
+ * architectures.
+ */
 export function matcherOf(attribute: string, pattern: string): (value: string) => boolean {
   const network = attribute === "node.ip" && pattern.includes("/") ? networkOf(pattern) : undefined;
   if (network !== undefined) {
@@ -267,7 +284,7 @@ export function matcherOf(attribute: string, pattern: string): (value: string) =
   return (value) => matchesParts(parts, normal(value.toLowerCase()));
 }
 
-/** Architectures have two names each: the kernel's and the image format's. This is the image format's. */
+/** Converts the kernel's name of an architecture to the name that images use. */
 function normalArchitecture(name: string): string {
   return ARCHITECTURE_NAMES[name] ?? name;
 }
@@ -296,7 +313,7 @@ const ANY = Symbol("any run of characters");
 const ONE = Symbol("one character");
 type Part = string | typeof ANY | typeof ONE;
 
-/** A backslash takes what follows literally. */
+/** Splits a pattern into literal characters and wildcards. A backslash escapes the next character. */
 function partsOf(pattern: string): readonly Part[] {
   const parts: Part[] = [];
   const characters = Array.from(pattern);
@@ -308,7 +325,10 @@ function partsOf(pattern: string): readonly Part[] {
   return parts;
 }
 
-/** Goes back to the last star only: with what it took it may take one more, never less. */
+/**
+ * Matches a value against a wildcard pattern. On a mismatch it backtracks only to the last star, which then consumes
+ * one more character.
+ */
 function matchesParts(parts: readonly Part[], value: string): boolean {
   const characters = Array.from(value);
   let part = 0;

@@ -1,6 +1,7 @@
-// Decides which nodes are eligible for a task, with an ordered list of filters. The first failed filter gives the reason, so the list
-// starts with what an operator would change first and ends with a lack of resources. Filters are for nodes that cannot or must not run the
-// task. A node that is only a worse choice gets a lower rank (ranking.ts). Pure.
+// Decides which nodes are eligible for a task, using an ordered list of filters. The first filter that fails gives the
+// reason, so the list starts with the causes that an operator would fix first and ends with missing resources. Filters
+// exclude nodes that cannot or must not run the task. A node that is merely a worse choice gets a lower rank instead
+// (ranking.ts). Pure.
 
 import { engineCondition } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -11,7 +12,7 @@ import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./s
 import { describeUnmet, meets, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
 import { hasFreeAddress, hostPortsFor, lacking, type NodeUsage } from "./node-usage.ts";
 
-/** Why a node is not eligible, as a sentence about one node and about several. */
+/** The reason why a node is not eligible, phrased for one node and for several. */
 export type FilterFailure = { readonly one: string; readonly several: string; readonly missingLabel?: NodeLabel };
 type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | undefined;
 
@@ -31,12 +32,12 @@ const FILTERS: readonly Filter[] = [
   hasAddress,
 ];
 
-/** Filters for resources that become free when tasks end. */
+/** Filters for resources that become free when tasks stop. */
 const ROOM: readonly Filter[] = [hasResources, hasPorts, hasAddress];
 const ONCE_CONNECTED: readonly Filter[] = FILTERS.filter((filter) => filter !== isReady);
 const REST: readonly Filter[] = FILTERS.filter((filter) => !ROOM.includes(filter));
 
-/** Why a node is not eligible for a task; undefined if it is. */
+/** Returns the reason why a node is not eligible for a task, or undefined if it is eligible. */
 export function filterFailure(context: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   return firstFailure(FILTERS, context, usage);
 }
@@ -89,7 +90,10 @@ function hasEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFai
   return failure("gets no answer from Docker", "get no answer from Docker");
 }
 
-/** A task with a local volume can run only where the volume's data is. A global service has a separate volume on each node. */
+/**
+ * A task with a pinned volume can run only on a node with the volume's data. A global service has a separate volume on
+ * each node.
+ */
 function hasVolumes(
   { request, pins, deletions, held }: SchedulingContext,
   { node }: NodeUsage,
@@ -186,7 +190,10 @@ function hasAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailu
   return failure(`has no address left${why}`, `have no address left${why}`);
 }
 
-/** Nodes for a global service, sorted by id: those that meet its placement rules and accept tasks. A paused node keeps the tasks that it has. */
+/**
+ * Returns the nodes for a global service, sorted by ID: those that meet its placement rules and accept tasks. A paused
+ * node is included only if it already has a task of the service.
+ */
 export function eligibleNodes(world: World, version: ServiceVersion, tasks: readonly Task[]): readonly NodeId[] {
   const { placement } = version.spec.template;
   const { state, presence } = world;

@@ -1,5 +1,5 @@
-// What is allocated and what is free on one node: CPUs, memory, generic resources, addresses and host ports. Addresses of a node's subnet
-// are used in turn, so that each is reused as late as possible. Pure.
+// Computes the allocated and free resources of one node: CPUs, memory, generic resources, addresses and host ports. The
+// addresses of a node's subnet are assigned in rotation, so that each is reused as late as possible. Pure.
 
 import { lagging } from "../facts/nodes.ts";
 import { firstFreePort, type PortPlace } from "../facts/ports.ts";
@@ -11,10 +11,12 @@ import type { State, World } from "../model/world.ts";
 
 type AddressUsage = { readonly holders: number; readonly sinceMs: number };
 
-/** Identifies tasks of one service with the same template and the same number of forced restarts. A rollout replaces all others. */
+/**
+ * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout
+ * replaces all tasks with another key.
+ */
 export type TemplateKey = string;
 
-/** The key for a template's hash. */
 export function templateKeyOf(serviceId: ServiceId, templateHash: string, force: number): TemplateKey {
   return `${serviceId}/${force}/${templateHash}`;
 }
@@ -26,33 +28,41 @@ export type NodeUsage = {
   cpus: number;
   memoryBytes: number;
   readonly generic: Map<string, number>;
-  /** IDs of generic resources that tasks use. */
+  /** IDs of the generic resources that tasks use. */
   readonly ids: Map<string, Set<string>>;
   tasks: number;
   readonly byService: Map<ServiceId, number>;
-  /** Tasks that are not stopping, by service: they count for affinity. */
+  /** Number of non-terminating tasks by service. They count for affinity. */
   readonly settled: Map<ServiceId, number>;
-  /** Those of them that have completed: they do not count for anti-affinity. */
+  /** Number of those tasks that have completed. They do not count for anti-affinity. */
   readonly finished: Map<ServiceId, number>;
-  /** For each service name: which services here exclude it by anti-affinity, with their number of tasks. */
+  /**
+   * Maps a service name to the services on this node that have required anti-affinity to it, with their task counts.
+   */
   readonly refused: Map<string, Map<string, number>>;
   readonly byTemplate: Map<TemplateKey, number>;
   readonly ports: { readonly port: HostPort; readonly taskId: TaskId; readonly serviceId: ServiceId }[];
   readonly addresses: Map<string, AddressUsage>;
   addressesHeld: number;
-  /** Addresses without a task that some node may still route to, with the first generation of routes without them. */
+  /**
+   * Quarantined addresses: they have no task, but some node may still route to them. Each maps to the first routes
+   * generation without it.
+   */
   readonly left: Map<string, number>;
 };
 
-/** A local volume, the nodes with its data, and the nodes with an old copy. The first placement of the plan adds a node. */
+/**
+ * A pinned volume, the nodes with its data, and the nodes with stale data (`old`). The plan's first placement of the
+ * volume adds a node.
+ */
 export type Pin = { readonly volume: Volume; readonly nodeIds: readonly NodeId[]; readonly old: readonly NodeId[] };
 
-/** Which of these resources a node lacks, as text; empty if it has them all. */
+/** Describes the requested resources that a node lacks. Returns an empty string if it has them all. */
 export function lacking(usage: NodeUsage, wanted: ResourceAmounts): string {
   const { node, status } = usage;
   const has = status?.resources ?? { cpus: 0, memoryBytes: 0 };
   const lacks: string[] = [];
-  // sums of fractions of a CPU are not exact
+  // The epsilon absorbs floating-point errors in sums of CPU fractions.
   const freeCpus = has.cpus - node.reserved.cpus - usage.cpus + 1e-9;
   if (wanted.cpus > 0 && wanted.cpus > freeCpus) lacks.push(`${wanted.cpus} CPUs free`);
   const freeBytes = has.memoryBytes - node.reserved.memoryBytes - usage.memoryBytes;
@@ -67,7 +77,10 @@ export function lacking(usage: NodeUsage, wanted: ResourceAmounts): string {
   return lacks.join(" and ");
 }
 
-/** Free IDs for the requested generic resources. Resources without IDs are left out. Undefined: too few are free. */
+/**
+ * Picks free IDs for the requested generic resources, skipping resources that have no IDs. Returns undefined if too few
+ * are free.
+ */
 export function idsFor({ node, ids }: NodeUsage, wanted: ResourceAmounts): HeldIds | undefined {
   const found: Record<string, readonly string[]> = {};
   for (const [kind, amount] of Object.entries(wanted.generic)) {
@@ -80,23 +93,26 @@ export function idsFor({ node, ids }: NodeUsage, wanted: ResourceAmounts): HeldI
   return found;
 }
 
-/** The amount of a generic resource on a node: as set by a user, otherwise as found by the agent. */
+/** Returns a node's amount of a generic resource. A value set by a user overrides the one that the agent detected. */
 export function genericOf(node: Node, status: NodeStatus | undefined, kind: string): number {
   return countOf(node.generic?.[kind] ?? status?.resources.generic[kind] ?? 0);
 }
 
-/** The amount: a number, or the number of IDs. */
+/** Returns the amount of a generic resource that is given as a number or as a list of IDs. */
 export function countOf(what: number | readonly string[]): number {
   return typeof what === "number" ? what : what.length;
 }
 
-/** The reserved fraction of a node: the larger of CPU and memory. */
+/** Returns the reserved fraction of a node's CPU or memory, whichever is larger. */
 export function reservedFraction({ status, cpus, memoryBytes }: NodeUsage): number {
   if (status === undefined) return 1;
   return Math.max(cpus / (status.resources.cpus || 1), memoryBytes / (status.resources.memoryBytes || 1));
 }
 
-/** Lower numbers are for the bridge and the node's own services, higher ones are spare. */
+/**
+ * The range of host numbers for task addresses. Lower numbers belong to the bridge and the node's own services; higher
+ * ones are spare.
+ */
 export const FIRST_HOST = 10;
 export const LAST_HOST = 250;
 
@@ -109,7 +125,10 @@ function isAnyUnheld({ addressesHeld }: NodeUsage): boolean {
   return addressesHeld < LAST_HOST - FIRST_HOST + 1;
 }
 
-/** The next address: one that was never used, otherwise the free one that was used the longest ago. Undefined if all are in use. */
+/**
+ * Returns the next address for a task: one that was never used, or else the least recently used free one. Returns
+ * undefined if all are in use.
+ */
 export function nextAddress(world: World, usage: NodeUsage): string | undefined {
   const { base } = parseCidr(usage.node.subnet);
   let oldest: { readonly address: string; readonly sinceMs: number } | undefined;
@@ -125,8 +144,8 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
 }
 
 /**
- * The last choice: the address that was freed the longest ago, if only disconnected nodes may still route to it. Otherwise one node that is
- * away for days would block work on others. It gets new routes as soon as it returns.
+ * Returns the oldest quarantined address as a last resort, if only lost nodes may still route to it. Otherwise one node
+ * that is down for days would block placements on others. That node gets new routes as soon as it returns.
  */
 function longestLeft(world: World, { left, addresses }: NodeUsage): string | undefined {
   const unused = [...left].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
@@ -155,9 +174,12 @@ export function hostPortsFor(
 
 type Claim = PortPlace & { readonly by: string };
 
-/** What keeps ports of a node from a task of the service, the best reason first. `own`: what the task has itself. */
+/**
+ * Yields the claims on a node's ports that can block a task of the service, with the most useful reason first.
+ * `taskPorts` are the ports already chosen for this task.
+ */
 function* claimsOn(state: State, usage: NodeUsage, serviceId: ServiceId, own: readonly HostPort[]): Iterable<Claim> {
-  // connections to a published port are led to its service on every node, whatever listens there
+  // Every node routes connections to a published port to its service, even if another program listens there.
   for (const { name, ports = [] } of state.service.values())
     for (const port of ports) yield { ...port, by: `${name}, on every node` };
   for (const held of usage.ports) yield { ...held.port, by: holderName(state, held.serviceId, serviceId) };
@@ -172,14 +194,14 @@ function holderName({ service }: State, holder: ServiceId, asking: ServiceId): s
 
 function listenedOn(status: NodeStatus | undefined): readonly PortPlace[] {
   if (status?.listeners !== undefined) return status.listeners.map(placeOf);
-  // agents of before say only the numbers, as "tcp/22"
+  // Older agents report only the protocol and the port, as "tcp/22".
   return (status?.listening ?? []).map((text) => {
     const [protocol, port] = text.split("/");
     return { protocol: protocol === "udp" ? "udp" : "tcp", published: Number(port) };
   });
 }
 
-/** Where a program listens, as a place that nobody else can have. */
+/** Converts a listening socket to the port binding that it occupies. */
 export function placeOf({ protocol, port, address }: Listener): PortPlace {
   return { protocol, published: port, ...(address === undefined ? {} : { hostIp: address }) };
 }

@@ -1,5 +1,6 @@
-// Places a task: filters find the eligible nodes, and scores rank them. The ranking is kept for the next task of the same service, because
-// a placement changes only one node. So placing a thousand tasks costs little more than a thousand checks of single nodes. Pure.
+// Chooses the node for a task: filters find the eligible nodes, and scores rank them. The ranking is cached for the
+// next task of the same service, because a placement changes only one node. Placing a thousand tasks therefore costs
+// little more than a thousand single-node checks. Pure.
 
 import { engineCondition } from "../facts/nodes.ts";
 import { heldVolumes } from "../facts/volume-transfers.ts";
@@ -24,10 +25,10 @@ export type Placed = {
 };
 export type Placement =
   | { readonly placed: Placed }
-  /** Why no node is eligible. `isSoon`: nodes that may be eligible are about to connect. */
+  /** The reason why no node is eligible. `isSoon` means that possibly eligible nodes are about to connect. */
   | { readonly reason: string; readonly isSoon?: true };
 
-/** The node for a task, or why there is none. */
+/** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
   const context = schedulingContext(world, cluster, nowMs, request);
   if (areNodesAwaited(context)) return { reason: CONNECTING, isSoon: true };
@@ -36,10 +37,13 @@ export function place(world: World, cluster: ClusterUsage, nowMs: number, reques
   return placed === undefined ? look(context) : { placed };
 }
 
-/** It names no nodes, so that the task's record does not change with each one that connects. */
+/** This reason names no nodes, so that the task's record does not change with each node that connects. */
 const CONNECTING = `more nodes may connect within ${LEASE_MS / 1_000} s, and the first one would get everything`;
 
-/** Whether nodes that may be eligible are about to connect. Otherwise the first one to connect would get all waiting tasks. */
+/**
+ * Whether possibly eligible nodes are about to connect. Placement waits for them, or the first node to connect would
+ * get all waiting tasks.
+ */
 function areNodesAwaited(context: SchedulingContext): boolean {
   if ((context.world.connecting?.size ?? 0) === 0) return false;
   const only = onlyNode(context);
@@ -47,7 +51,7 @@ function areNodesAwaited(context: SchedulingContext): boolean {
   return [...(only?.usages ?? context.cluster.nodes)].some((usage) => isFeasibleOnceConnected(context, usage));
 }
 
-/** Checks every node. */
+/** Finds the best node by checking every node, without the cached ranking. */
 function look(context: SchedulingContext): Placement {
   const { world, cluster, request } = context;
   const only = onlyNode(context);
@@ -73,7 +77,10 @@ function placedOn(usage: NodeUsage, { world, request }: SchedulingContext): Plac
   return { nodeId: usage.node.id, address, hostPorts, ...(Object.keys(ids).length === 0 ? {} : { generic: ids }) };
 }
 
-/** The node where stopping tasks of lower priority makes room for this one; undefined if there is none, or if preemption is not allowed. */
+/**
+ * Finds a node where stopping lower-priority tasks makes room for this one, and reserves the resources there. Returns
+ * undefined if there is none or preemption is not allowed.
+ */
 export function planPreemption(
   world: World,
   cluster: ClusterUsage,
@@ -81,7 +88,7 @@ export function planPreemption(
   request: PlacementRequest,
 ): Preemption | undefined {
   const { priority = 0, preempt = false } = request.template.placement;
-  // a task that just failed would stop others for nothing
+  // A task that has just failed would probably stop other tasks for nothing.
   if (!preempt || priority === 0 || request.avoid.size > 0) return undefined;
   const context = schedulingContext(world, cluster, nowMs, request);
   const only = onlyNode(context);
@@ -93,8 +100,8 @@ export function planPreemption(
 }
 
 /**
- * A better node for a task that runs, and the score that decides it; undefined if there is none. Call it while the task itself is not
- * counted. Equal scores never move a task.
+ * Returns a better node for a running task and the deciding score, or undefined if there is none. The caller must
+ * exclude the task from the cluster usage. Equal scores never move a task.
  */
 export function betterPlace(
   world: World,
@@ -118,8 +125,9 @@ export function betterPlace(
 }
 
 /**
- * The node for a task that takes over from one on `from`. Call it while that one is not counted. The new task stays there unless another node is
- * clearly better: within a node, the agent hands over without the coordinator.
+ * Returns the node for a task that replaces one on `from`. The caller must exclude the old task from the cluster usage.
+ * The new task stays on `from` unless another node is clearly better, because within one node the agent hands over
+ * without the coordinator.
  */
 export function placeInstead(
   world: World,
@@ -138,7 +146,10 @@ export function placeInstead(
   return scores.some(({ of, isSlight }) => isSlight !== true && of(here) !== of(there)) ? found : stays;
 }
 
-/** The only node for a task, and the reason as text; a sentence if that node does not exist; undefined if the task can run on any node. */
+/**
+ * Returns the only node on which a task may run, with its name for messages. Returns a reason if that node does not
+ * exist, or undefined if the task can run on any node.
+ */
 function onlyNode({ world, cluster, request }: SchedulingContext): OnlyNode | string | undefined {
   const usesOf = (id: NodeId): readonly NodeUsage[] => [cluster.usageOf(id)].filter((usage) => usage !== undefined);
   const nameOf = (id: NodeId): string => world.state.node.get(id)?.name ?? "a removed node";
@@ -155,7 +166,7 @@ type OnlyNode = { readonly usages: readonly NodeUsage[]; readonly name: string }
 
 export type Explanation = {
   readonly node: Node;
-  /** Whether the node is eligible; if not, `reason` says why. */
+  /** Whether the node is eligible. If not, `reason` explains why. */
   readonly takes: boolean;
   readonly reason: string;
   readonly missingLabel?: NodeLabel;
@@ -197,7 +208,10 @@ export function explain(
   }));
 }
 
-/** "2 nodes lack label disk=ssd; 1 node is draining": the most frequent reason first. `only`: the name of the only possible node. */
+/**
+ * Summarises filter failures, most frequent first: "2 nodes lack label disk=ssd; 1 node is draining". The second
+ * argument names the only possible node, if there is one.
+ */
 function summarise(failures: readonly FilterFailure[], only: string | undefined): string {
   const [first] = failures;
   if (only !== undefined) return `${only} ${first?.one ?? "is gone"}`;
@@ -214,7 +228,10 @@ function summarise(failures: readonly FilterFailure[], only: string | undefined)
     .join("; ");
 }
 
-/** "volume shop_data: its data is on n2, which is down": the reason if all nodes with the data of a local volume are unavailable. */
+/**
+ * Returns the reason why a task's volume is unavailable: a transfer has locked it, or all nodes with its data are
+ * unavailable. Example: "volume shop_data: its data is on n2, which is down".
+ */
 export function pinnedAway(
   world: World,
   cluster: ClusterUsage,
@@ -237,7 +254,7 @@ export function pinnedAway(
   return undefined;
 }
 
-/** The task waits until the host returns or a user gives the data up. */
+/** Describes volume data on removed nodes. The task waits until the host rejoins or a user gives up the data. */
 function onRemovedNodes({ state }: World, volume: string, ids: readonly NodeId[]): string {
   const removed = ids.map((id) => state.removedNode.get(id));
   const names = removed.map((node, at) => node?.name ?? ids[at]).join(", ");
@@ -265,7 +282,10 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** The best node by the kept ranking, or by a new one if that was for another template; undefined if none is eligible. */
+/**
+ * Returns the best node from the cached ranking, or undefined if none is eligible. A ranking for another template is
+ * rebuilt first.
+ */
 function bestFor(context: SchedulingContext): NodeUsage | undefined {
   const { cluster, request } = context;
   if (cluster.ranked === undefined || !isSameRequest(cluster.ranked.request, request)) {
@@ -317,8 +337,8 @@ function rankOf({ nodes, isBetter }: RankedNodes, usage: NodeUsage): number {
 }
 
 /**
- * Whether a placement on one node leaves the ranks of the others unchanged. That is so without spread preferences, affinity rules, volumes
- * and fixed nodes.
+ * Whether a placement on one node leaves the ranks of the other nodes unchanged. This holds without spread preferences,
+ * affinity rules, pinned volumes and fixed nodes.
  */
 function canReuseRanking(context: SchedulingContext): boolean {
   const { request, pins, rules } = context;

@@ -1,4 +1,4 @@
-// What a task needs from a node, as plain data: its template, its slot, and which nodes to use or to avoid. Pure.
+// Defines a placement request: a task's template, its slot, and the nodes to use or avoid, as plain data. Pure.
 
 import { mountedName } from "../facts/replica-volumes.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
@@ -9,19 +9,19 @@ import { type TemplateKey, templateKeyOf } from "./node-usage.ts";
 export type PlacementRequest = {
   readonly serviceId: ServiceId;
   readonly version: number;
-  /** Identifies tasks of the same template. Only these are spread, because a rollout replaces all others. */
+  /** Identifies tasks with the same template. Only these are spread, because a rollout replaces all others. */
   readonly templateKey: TemplateKey;
   readonly template: TaskTemplate;
   readonly mode: ServiceMode;
-  /** Nodes where it just failed: used only if no other is eligible. */
+  /** Nodes on which the task has just failed. They are used only if no other node is eligible. */
   readonly avoid: ReadonlySet<NodeId>;
-  /** Absent if the request is for no particular slot: then it follows no partner. */
+  /** Absent if the request is not for a particular slot. Co-location (`x-davit.with`) then does not apply. */
   readonly slot?: number;
-  /** The only node for a task of a global service. */
+  /** The node to which a task of a global service is bound. */
   readonly onlyNode?: NodeId;
 };
 
-/** The request for a task. Slots count for replicated services only. */
+/** Builds the placement request for a task. The slot matters only for replicated services. */
 export function placementRequest(
   { id: serviceId, mode }: Service,
   { version, spec: { template }, templateHash }: ServiceVersion,
@@ -41,7 +41,10 @@ export function placementRequest(
   };
 }
 
-/** Full names of the volumes that a task in this slot mounts, each once. Without a slot: of those that all replicas have in common. */
+/**
+ * Returns the distinct full names of the volumes that a task in this slot mounts. Without a slot, per-replica volumes
+ * are left out.
+ */
 export function volumeNames(template: TaskTemplate, slot?: number): readonly string[] {
   const names = template.container.mounts.flatMap((mount) => {
     if (mount.kind !== "volume" || (mount.perReplica === true && slot === undefined)) return [];

@@ -1,5 +1,5 @@
-// Finds room for a waiting task by stopping tasks of lower priority. It frees resources only; placement rules still apply. Each victim has
-// a lower priority than the new task, so preemptions cannot go in a circle. Pure.
+// Finds lower-priority tasks to stop so that a waiting task fits. Preemption only frees resources; placement rules
+// still apply. Each victim has a lower priority than the new task, so preemptions cannot form a cycle. Pure.
 
 import { isOver } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -14,13 +14,13 @@ import { ranking, scoresOf } from "./ranking.ts";
 
 export type Preemption = {
   readonly nodeId: NodeId;
-  /** Tasks to stop now; none if tasks that are stopping already free enough. */
+  /** The tasks to stop now. Empty if tasks that are already terminating will free enough. */
   readonly victims: readonly Task[];
 };
 
 type Offer = Preemption & { readonly usage: NodeUsage; readonly highest: number };
 
-/** The priority of a task's version. */
+/** Returns the priority of the task's version. */
 function priorityOf(world: World, task: Task): number {
   return templateOf(world, task)?.placement.priority ?? 0;
 }
@@ -29,7 +29,10 @@ function templateOf(world: World, task: Task): TaskTemplate | undefined {
   return world.state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template;
 }
 
-/** The node where stopping tasks makes enough room, with the lowest priorities and then the fewest victims; undefined if there is none. */
+/**
+ * Returns the node where stopping tasks frees enough resources, or undefined if there is none. It prefers the lowest
+ * victim priority, then the fewest victims.
+ */
 export function findPreemption(context: SchedulingContext, usages: Iterable<NodeUsage>): Preemption | undefined {
   const isBetterNode = ranking(scoresOf(context));
   let best: Offer | undefined;
@@ -68,7 +71,10 @@ function isGoing({ world, cluster }: SchedulingContext, task: Task): boolean {
   return task.desired !== "running" || cluster.isEnding(task);
 }
 
-/** Whether a task may be stopped. Tasks that write to a volume and tasks of jobs may not, because their work would be lost. */
+/**
+ * Whether a task may be preempted. Job tasks and tasks that write to a volume may not, because their work would be
+ * lost.
+ */
 function givesWay({ world, request }: SchedulingContext, task: Task): boolean {
   const template = templateOf(world, task);
   if (template === undefined || task.run !== undefined) return false;
@@ -76,7 +82,10 @@ function givesWay({ world, request }: SchedulingContext, task: Task): boolean {
   return (template.placement.priority ?? 0) < (request.template.placement.priority ?? 0);
 }
 
-/** Keeps as many of the victims as possible: the most important first, then the smaller, then the older. */
+/**
+ * Reduces the candidates to the victims that are needed. It tries to spare higher-priority tasks first, then smaller
+ * ones, then older ones.
+ */
 function fewest(
   world: World,
   lower: readonly Task[],
@@ -97,7 +106,7 @@ function fewest(
   return victims;
 }
 
-/** Reserved CPUs plus gigabytes of memory, only to compare tasks. */
+/** Returns reserved CPUs plus gigabytes of reserved memory. The number serves only to compare tasks. */
 function sizeOf(world: World, task: Task): number {
   const { cpus = 0, memoryBytes = 0 } = templateOf(world, task)?.resources.reservations ?? {};
   return cpus + memoryBytes / 1e9;

@@ -1,6 +1,6 @@
-// Ranks the eligible nodes. Scores are compared in order, lower is better, and ties are resolved by id. A strategy adds its own scores to
-// the common ones. One score keeps nodes free for services with required anti-affinity to this one that can run nowhere else, in whichever
-// order they are placed. Pure.
+// Ranks the eligible nodes for a task. Scores are compared in order, lower is better, and the node ID breaks ties. Each
+// placement strategy adds its own scores to the common ones. One score keeps a node free if a service with required
+// anti-affinity to this one can run nowhere else, so the order of placement does not matter. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
@@ -12,20 +12,23 @@ import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
 
-/** `name`: what the score counts. `isSlight`: it changes from moment to moment, so no task leaves its node for it. */
+/**
+ * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly, so no task
+ * leaves its node because of it.
+ */
 export type Score = { readonly name: string; readonly of: (usage: NodeUsage) => number; readonly isSlight?: true };
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
 /** To add a strategy, add its name to PLACEMENT_STRATEGIES and its scores here. */
 const STRATEGIES: Readonly<Record<PlacementStrategy, Strategy>> = { spread, binpack };
 
-/** A node that was lost twice within this time ranks lower until it has been stable for as long. */
+/** A node that was lost twice within this window ranks lower until it has been stable for the same time. */
 const FLAPPING_WINDOW_MS = 600_000;
 
-/** A node that is busier than this gets no more tasks while another one has room. */
+/** With binpack, a node whose load reaches this fraction gets no more tasks while another node has room. */
 const BUSY = 0.9;
 
-/** The scores for a task, the most important first. */
+/** Returns the scores for a task, the most important first. */
 export function scoresOf(context: SchedulingContext): readonly Score[] {
   const { request, rules, cluster, nowMs } = context;
   const { placement } = request.template;
@@ -54,7 +57,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   ];
 }
 
-/** Compares two nodes by these scores. */
+/** Returns a function that reports whether node `a` ranks before node `b` by these scores. */
 export function ranking(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) => boolean {
   return (a, b) => {
     for (const { of } of scores) {
@@ -65,7 +68,7 @@ export function ranking(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) 
   };
 }
 
-/** The measured load of a node as a fraction: the larger of CPU and memory; 0 without metrics. */
+/** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
 function busyFraction({ measured }: World, { node, status }: NodeUsage): number {
   const now = measured.get(node.id);
   if (now === undefined) return 0;
@@ -74,14 +77,16 @@ function busyFraction({ measured }: World, { node, status }: NodeUsage): number 
 }
 
 /**
- * Prefers the emptiest node. Tasks of the same template count first, because a rollout replaces the older ones, then all tasks of the
- * service. Reservations and load count in steps, because small differences mean nothing.
+ * Prefers the emptiest node. Tasks with the same template count first, because a rollout replaces the older ones; all
+ * tasks of the service count next. Reservations and load are rounded to coarse steps, because small differences do not
+ * matter.
  */
 function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] {
   return [
     { name: "tasks of the same version", of: ({ byTemplate }) => byTemplate.get(request.templateKey) ?? 0 },
     { name: "tasks of the service", of: ({ byService }) => byService.get(request.serviceId) ?? 0 },
-    // this comes after the spread of the service: if all its tasks ran on the one stable node, they could fail together
+    // Spreading the service matters more than avoiding flapping nodes: if all its tasks ran on the one stable node,
+    // they could fail together.
     unsteady(nowMs),
     { name: "tenths reserved", of: (usage) => Math.floor(reservedFraction(usage) * 10) },
     { name: "quarters busy", of: (usage) => Math.floor(busyFraction(world, usage) * 4), isSlight: true },
@@ -89,7 +94,7 @@ function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] 
   ];
 }
 
-/** Prefers the fullest node, so that others stay empty, unless its real load is high. */
+/** Prefers the fullest node, so that other nodes stay empty, unless its measured load is high. */
 function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
   return [
     unsteady(nowMs),
@@ -102,7 +107,7 @@ function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
   ];
 }
 
-/** A node that was lost twice within ten minutes may fail again soon. It is still better than none. */
+/** Penalises a node that was lost twice within ten minutes, because it may fail again soon. The node stays eligible. */
 function unsteady(nowMs: number): Score {
   return {
     name: "lost twice in ten minutes",
@@ -115,8 +120,9 @@ function unsteady(nowMs: number): Score {
 }
 
 /**
- * Scores for spread preferences. Each level counts tasks of the same template on nodes that share its value and those of all wider levels.
- * So racks are balanced within their zone. Nodes without a value form a group of their own.
+ * Returns the scores for spread preferences. Each level counts tasks with the same template on the nodes that share
+ * this level's value and the values of all outer levels. So racks are balanced within their zone. Nodes without a value
+ * form their own group.
  */
 function spreadScores({ cluster, request }: SchedulingContext): readonly Score[] {
   const { spreadOver } = request.template.placement;
@@ -144,7 +150,7 @@ function groupsOf(
 ): readonly Group[] {
   let path = "";
   return spreadOver.map((attribute) => {
-    // a value can contain any character, and a missing value differs from an empty one
+    // JSON encoding is used because a value can contain any character, and a missing value differs from an empty one.
     path += `/${JSON.stringify(attributeOf(node, status, attribute) ?? null)}`;
     const group = known.get(path) ?? { count: 0 };
     known.set(path, group);
@@ -155,7 +161,7 @@ function groupsOf(
 /** A service that still needs nodes, and the nodes that are feasible for it. */
 export type ConstrainedService = { readonly needed: number; readonly feasibleNodes: ReadonlySet<NodeUsage> };
 
-/** Services with required anti-affinity to this one, in either direction, that still need nodes. */
+/** Returns the services that still need nodes and have required anti-affinity with this one, in either direction. */
 export function constrainedServices({
   world,
   cluster,
@@ -185,13 +191,16 @@ export function constrainedServices({
   });
 }
 
-/** How many services would lose a node that they need if the task were placed here. */
+/** Counts the services that would lose a node that they need if the task were placed on this node. */
 function blockedServices(constrained: readonly ConstrainedService[], usage: NodeUsage): number {
   return constrained.filter(({ needed, feasibleNodes }) => feasibleNodes.has(usage) && feasibleNodes.size <= needed)
     .length;
 }
 
-/** How many more nodes a service needs: all for a global service, otherwise one, or more if the number of its tasks on a node is limited. */
+/**
+ * Returns how many more nodes a service needs. A global service needs all nodes. Other services need one, or more if
+ * their tasks per node are limited.
+ */
 function nodesNeeded(cluster: ClusterUsage, service: Service, { spec }: ServiceVersion): number {
   const { mode } = service;
   if (mode.kind === "global" || mode.kind === "global-job") return Number.POSITIVE_INFINITY;

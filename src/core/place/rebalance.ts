@@ -1,6 +1,7 @@
-// Finds tasks that would be placed elsewhere now, for example because a node joined or came back. Only lasting differences count, not
-// metrics or recent losses. Moves are tried one by one on a copy until none improves anything. Also finds services whose tasks all run on
-// one node although another is eligible: they would fail together. Pure.
+// Finds tasks that would be placed on another node now, for example because a node joined or came back. It ignores
+// temporary differences such as metrics and recent node losses. It simulates moves one at a time until none improves
+// the placement. It also finds services whose tasks all run on one node and would fail together, although another node
+// is eligible. Pure.
 
 import { declaredName } from "../facts/replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
@@ -12,7 +13,7 @@ import { ClusterUsage } from "./cluster-usage.ts";
 import { betterPlace } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
 
-/** How often each task is checked: one move can make room for a better one. */
+/** The maximum number of passes over all tasks. One move can make room for a better one. */
 const MAX_PASSES = 10;
 
 export type Rebalanced = {
@@ -20,7 +21,10 @@ export type Rebalanced = {
   readonly stays: readonly { readonly service: Service; readonly reason: string }[];
 };
 
-/** Plans the moves, and says why services are left out. Services are sorted by name, tasks by slot. `only`: consider this service alone. */
+/**
+ * Plans the moves and reports why services are skipped. Services are sorted by name, tasks by slot. `onlyServiceId`
+ * limits the plan to one service.
+ */
 export function planRebalance(now: World, nowMs: number, only?: ServiceId): Rebalanced {
   const world = lasting(now);
   const stays: { service: Service; reason: string }[] = [];
@@ -48,19 +52,19 @@ export function planRebalance(now: World, nowMs: number, only?: ServiceId): Reba
   return { moves: moved.map((task) => described(world, nowMs, state, task)), stays };
 }
 
-/** The state without temporary differences. */
+/** Returns the world without temporary differences between nodes: metrics and recent losses. */
 function lasting(world: World): World {
   const nodeStatus = new Map([...world.state.nodeStatus].map(([id, status]) => [id, { ...status, lostAtMs: [] }]));
   return { ...world, state: { ...world.state, nodeStatus }, measured: new Map() };
 }
 
-/** Why a service is left out; undefined if its tasks may move. */
+/** Returns the reason why a service is skipped, or undefined if its tasks may move. */
 function whyNotMoved(world: World, service: Service, version: ServiceVersion): string | undefined {
   const { state } = world;
   const { placement } = version.spec.template;
   if (version.spec.rebalance === false) return "its file says rebalance: false";
   if (placement.with !== undefined) return `it follows ${placement.with}`;
-  // binpack fills nodes while a rebalance empties them: they would undo each other
+  // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
   const pinned = runsPinned(state, version.spec.template) ?? pinnedFollower(state, service);
   if (pinned !== undefined) return pinned;
@@ -72,7 +76,7 @@ function whyNotMoved(world: World, service: Service, version: ServiceVersion): s
   return ill === undefined ? undefined : "not all of its tasks are healthy";
 }
 
-/** Why a service that runs next to this one cannot move with it. */
+/** Returns the reason why a service that is co-located with this one cannot move along, if there is one. */
 function pinnedFollower(state: State, { name }: Service): string | undefined {
   for (const { id, version } of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
@@ -89,7 +93,10 @@ function tasksOf({ state }: World, id: string): readonly Task[] {
     .sort((a, b) => a.slot - b.slot || (a.id < b.id ? -1 : 1));
 }
 
-/** Tries to find a better node for each task of a service. Tasks on the fullest nodes come first, so that few have to move. True if one moved. */
+/**
+ * Tries to find a better node for each task of a service. It starts with tasks on the fullest nodes, so that few have
+ * to move. Returns true if any task moved.
+ */
 function moveOnce(
   world: World,
   state: MutableState,
@@ -124,7 +131,7 @@ function described(world: World, nowMs: number, state: MutableState, task: Task)
   return { task, nodeId, why: better?.why ?? "makes room for others" };
 }
 
-/** Why a task of this template cannot move without a gap; undefined if it can. */
+/** Returns the reason why a task of this template cannot move without downtime, or undefined if it can. */
 function runsPinned(state: State, { container, onLeaseLost }: TaskTemplate): string | undefined {
   if (onLeaseLost === "stop") return "it must never run twice, so it would have to stop before another one starts";
   const mounted = container.mounts.filter((mount) => mount.kind === "volume");
@@ -141,11 +148,11 @@ function runsPinned(state: State, { container, onLeaseLost }: TaskTemplate): str
 
 export type Crowded = {
   readonly service: Service;
-  /** Whether one of its tasks may move, and another node is eligible now. */
+  /** Whether one of the service's tasks may move and another node is eligible now. */
   readonly hasRoomElsewhere: boolean;
 };
 
-/** Services whose tasks all run on one node, by name. Those that are already moving are included. */
+/** Returns the services whose tasks all run on one node, sorted by name. Services with pending moves are included. */
 export function crowdedServices(world: World, nowMs: number): readonly Crowded[] {
   const { state } = world;
   const active = state.task.values().filter((task) => task.desired === "running" && task.withdrawal === undefined);
@@ -164,7 +171,7 @@ export function crowdedServices(world: World, nowMs: number): readonly Crowded[]
   }));
 }
 
-/** Whether a rebalance or a drain is in progress: no other moves start meanwhile. */
+/** Whether a rebalance or a drain is in progress. No other moves start during that time. */
 export function areTasksMoving({ state }: World): boolean {
   if (state.service.values().some(({ moves }) => moves !== undefined)) return true;
   const draining = new Set<NodeId | undefined>(

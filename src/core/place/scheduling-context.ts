@@ -1,5 +1,5 @@
-// A placement request with the data that filters and scores need, looked up once for all nodes. This includes affinity, anti-affinity and
-// co-location with other services. Pure.
+// Combines a placement request with the data that filters and scores need, so that it is looked up once for all nodes.
+// Also evaluates affinity, anti-affinity and co-location with other services. Pure.
 
 import { engineCondition, isLost } from "../facts/nodes.ts";
 import { isOnLeavingNode, isOnLostNode } from "../facts/tasks.ts";
@@ -14,21 +14,21 @@ import type { ClusterUsage } from "./cluster-usage.ts";
 import type { NodeUsage, Pin } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 
-/** One placement request and the data for it. */
+/** One placement request and the data needed to evaluate it. */
 export type SchedulingContext = {
   readonly world: World;
   readonly cluster: ClusterUsage;
   readonly nowMs: number;
   readonly request: PlacementRequest;
   readonly pins: readonly Pin[];
-  /** Old data of volumes with the same names that must be deleted first. */
+  /** Pending deletions of stale data of volumes with the same names. They must finish first. */
   readonly deletions: readonly VolumeDeletion[];
-  /** Volumes whose data is being put in place. */
+  /** Volumes that are locked while a transfer puts their data in place. */
   readonly held: readonly HeldVolume[];
   readonly rules: AffinityRules;
 };
 
-/** Looks up what the filters and scores need. */
+/** Looks up the data that the filters and scores need. */
 export function schedulingContext(
   world: World,
   cluster: ClusterUsage,
@@ -44,15 +44,15 @@ export function schedulingContext(
   return { world, cluster, nowMs, request, pins, deletions, held, rules };
 }
 
-/** The affinity rules of a task, with service names resolved. The id of a removed service is undefined. */
+/** The affinity rules of a task, with service names resolved to IDs. The ID of a removed service is undefined. */
 type AffinityRules = {
-  /** The task's own service. */
+  /** The name of the task's own service. */
   readonly name: string;
   readonly affinity: readonly AffinityTerm[];
   readonly antiAffinity: readonly AffinityTerm[];
   /**
-   * Services that require each other on one node, this one included: the first of them may be alone. Empty if the service does not require
-   * itself.
+   * The services that require each other on one node, including this one. The first of them to be placed may run alone.
+   * Empty if this service is not part of such a cycle.
    */
   readonly mutual: readonly ServiceId[];
 };
@@ -81,7 +81,7 @@ function mutualServices(world: World, cluster: ClusterUsage, name: string): read
   return members.flatMap((one) => cluster.serviceNamed(one) ?? []);
 }
 
-/** The services that this one requires on its node, directly or through others. */
+/** Returns the services that this one requires on its node, directly or transitively. */
 function requiredServices({ state }: World, cluster: ClusterUsage, name: string): ReadonlySet<string> {
   const found = new Set<string>();
   const add = (one: string): void => {
@@ -91,17 +91,20 @@ function requiredServices({ state }: World, cluster: ClusterUsage, name: string)
       if (required) found.add(other);
   };
   add(name);
-  // iterating over a set includes what is added meanwhile
+  // Iterating over a Set also visits the entries that are added during the loop.
   for (const one of found) add(one);
   return found;
 }
 
-/** Whether a node runs tasks of a service. Stopping ones do not count. */
+/** Whether a node runs tasks of a service. Terminating tasks do not count. */
 export function isThere({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): boolean {
   return id !== undefined && (usage.settled.get(id) ?? 0) > 0;
 }
 
-/** The required affinity that a node does not meet. When services require each other, the first task can go anywhere, and the others follow it. */
+/**
+ * Returns a required affinity term that the node does not meet, if any. When services require each other, the first
+ * task may be placed on any node, and the others follow it.
+ */
 export function unmetAffinity(
   { affinity, mutual }: AffinityRules,
   world: World,
@@ -124,7 +127,10 @@ function canBeJoined(world: World, cluster: ClusterUsage, id: ServiceId): boolea
   );
 }
 
-/** The service on this node that anti-affinity excludes, whichever of the two has the rule. */
+/**
+ * Returns the name of a service on this node that conflicts with the task through required anti-affinity. Either of the
+ * two services may have the rule.
+ */
 export function violatedAntiAffinity({ name, antiAffinity }: AffinityRules, usage: NodeUsage): string | undefined {
   const mine = antiAffinity.find((one) => one.required && isInTheWay(one, usage));
   if (mine !== undefined) return mine.name;
@@ -132,20 +138,21 @@ export function violatedAntiAffinity({ name, antiAffinity }: AffinityRules, usag
   return undefined;
 }
 
-/** How many preferred affinity rules a node does not meet. */
+/** Counts the preferred affinity and anti-affinity rules that a node does not meet. */
 export function unmetPreferences({ affinity, antiAffinity }: AffinityRules, usage: NodeUsage): number {
   const missing = affinity.filter((one) => !one.required && !isThere(one, usage)).length;
   return missing + antiAffinity.filter((one) => !one.required && isInTheWay(one, usage)).length;
 }
 
-/** Whether a node runs tasks of a service that are not completed yet. */
+/** Whether a node runs tasks of a service that have not completed yet. */
 function isInTheWay({ id }: AffinityTerm, usage: NodeUsage): boolean {
   return id !== undefined && (usage.settled.get(id) ?? 0) > (usage.finished.get(id) ?? 0);
 }
 
 /**
- * The task that a slot must run next to (`x-davit.with`): the oldest one in the partner's slot on a connected node, if possible on one that
- * is not being emptied. A sentence if there is none.
+ * Returns the task that a slot must run next to (`x-davit.with`), or the reason why there is none. This is the oldest
+ * task in the partner service's slot whose node is not lost. Nodes that are neither draining nor shutting down are
+ * preferred.
  */
 export function colocatedTask(world: World, cluster: ClusterUsage, partner: string, slot: number): Task | string {
   const id = cluster.serviceNamed(partner);

@@ -1,5 +1,5 @@
-// Whether the services of volumes can run on another node once their data is there. Asked before data moves, so that no service stops for a
-// node that cannot take it. Pure.
+// Checks whether the services that mount some volumes could run on another node once the data is there. The check runs
+// before data moves, so that no service is stopped for a node that cannot run it. Pure.
 
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
@@ -9,8 +9,9 @@ import { explain, place } from "./place.ts";
 import { placementRequest, volumeNames } from "./placement-request.ts";
 
 /**
- * The node that is best for volumes which leave `from`, or why there is none. It is ranked as for a new task of the first service that mounts
- * them, and all others must be able to run there, too.
+ * Returns the best target node for volumes that leave `from`, or the reason why there is none. Nodes are ranked as for
+ * a new task of the first service that mounts the volumes. All other services that mount them must be able to run there
+ * too.
  */
 export function bestNodeFor(
   world: World,
@@ -29,7 +30,7 @@ export function bestNodeFor(
   return { reason: reasons.length === 0 ? "there is no other node" : reasons.join("; ") };
 }
 
-/** All nodes, the best first for a service of the volumes if their data did not matter. */
+/** Returns all nodes, ranked for a service that mounts the volumes and ignoring where their data is. */
 function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]): readonly Node[] {
   const state = copyState(world.state);
   for (const id of volumeIds) state.volumePin.delete(id);
@@ -46,7 +47,10 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
   return [...state.node.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** "shop_db cannot run there: n2 is draining"; undefined if all services of the volumes can run there. */
+/**
+ * Returns the reason why a service that mounts the volumes cannot run on the target node, such as "shop_db cannot run
+ * there: n2 is draining". Returns undefined if all of them can.
+ */
 export function whyNotThere(
   world: World,
   nowMs: number,

@@ -1,5 +1,5 @@
-// Keeps timers right when the wall clock is set: delays, deadlines and waits continue from where they were. All stored times move with the
-// clock, in the commit that records the change. Pure.
+// Keeps timers correct when the wall clock jumps. It shifts the stored timestamps by the size of the jump, in the
+// commit that records the jump, so that delays and deadlines continue where they were. Pure.
 
 import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
 import type { JobRun } from "../model/job.ts";
@@ -8,16 +8,16 @@ import type { Rollout } from "../model/rollout.ts";
 import type { VolumeCopy } from "../model/volume-copy.ts";
 import type { State } from "../model/world.ts";
 
-/** Smaller differences come from slewing and rounding. */
+/** The smallest difference that counts as a clock jump. Smaller ones come from slewing and rounding. */
 const STEP_MS = 1_000;
 
-/** Both clocks of a machine at one moment. */
+/** A simultaneous reading of a machine's wall clock and boot clock. */
 export type Clocks = NonNullable<Cluster["clock"]>;
 
 /**
- * The changes after the wall clock was set; none if it was not. The boot clock shows how much time really passed. After a reboot it starts
- * anew, so the wall clock counts, unless stored times would then lie in the future: in that case no time has passed since the newest of
- * them.
+ * Returns the changes that compensate for a jump of the wall clock. The boot clock shows how much time really passed.
+ * It restarts at a reboot, so the wall clock is trusted then, unless stored timestamps would lie in the future. In that
+ * case the newest stored timestamp counts as now.
  */
 export function clockChanges(state: State, { bootId, wallMs, bootMs }: Clocks): readonly Change[] {
   const [cluster] = state.cluster.values();
@@ -47,10 +47,10 @@ function moved(state: State, byMs: number): readonly Change[] {
   return dated(state, (atMs) => atMs + byMs);
 }
 
-/** Gives the new value of a stored time. */
+/** Maps a stored timestamp to its new value. */
 type Dating = (atMs: number) => number;
 
-/** All records with timers, with each time replaced by what `dating` returns. */
+/** Returns a change for every record with timers, with each timestamp passed through `mapTime`. */
 function dated(state: State, dating: Dating): readonly Change[] {
   return [
     ...[...state.rollout.values()].map((rollout): Change => put("rollout", datedRollout(rollout, dating))),
@@ -102,7 +102,10 @@ function datedStatus(status: NodeStatus, dating: Dating): NodeStatus {
   };
 }
 
-/** Scheduled times follow the wall clock; the duration of a run does not. */
+/**
+ * Scheduled times refer to the wall clock and stay unchanged. The creation time is shifted, because it determines the
+ * run's duration.
+ */
 function datedRun(run: JobRun, dating: Dating): JobRun {
   return datedFields(run, ["createdAtMs"], dating);
 }

@@ -1,5 +1,6 @@
-// What decisions about one service can ask about the rest of the cluster: time, nodes, other services, allocated resources. It records what
-// was asked. So the planner can skip a service that is up to date until one of the answers may have changed. Each plan has its own.
+// Gives the planning code for one service access to the rest of the cluster: time, nodes, other services and allocated
+// resources. It records which of these were read, so that the planner can skip an up-to-date service until one of them
+// may have changed. Each plan has its own instance.
 
 import { heldBack, serviceNamed } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
@@ -22,20 +23,23 @@ import type { Preemption } from "../place/preempt.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";
 
-/** A service is up to date, and stays so until its own records or those of nodes change, or one of these: */
+/**
+ * The conditions under which an up-to-date service must be planned again, in addition to changes of its own records or
+ * of node records.
+ */
 export type Rest = {
-  /** At this time (coordinator's wall clock); undefined: time alone changes nothing. */
+  /** Plan again at this time on the coordinator's wall clock. Undefined if the service has no timer. */
   readonly wakeAtMs: number | undefined;
-  /** False: any change of the cluster counts. */
+  /** If false, plan again after any change in the cluster. */
   readonly isByItself: boolean;
-  /** When one of these nodes connects or disconnects. */
+  /** Plan again when one of these nodes connects or disconnects. */
   readonly nodes: ReadonlySet<NodeId>;
 };
 
 /** Stranded tasks wait this long for the engine, which is enough for a restart of Docker. With the time to notice a hang it stays below 20 s. */
 export const ENGINE_RESTART_MS = 10_000;
 
-/** Which nodes are connected. Records the nodes that somebody asked about. */
+/** A map of node presence that records which nodes were looked up. */
 class NotedPresence extends Map<NodeId, Presence> {
   asked = new Set<NodeId>();
 
@@ -45,11 +49,11 @@ class NotedPresence extends Map<NodeId, Presence> {
   }
 }
 
-/** Where a task would go. */
+/** The slot, and optionally the node, for a hypothetical task. */
 type Spot = {
   readonly slot: number;
   readonly onlyNode?: NodeId | undefined;
-  /** A task that would leave room for it. */
+  /** An existing task whose resources count as free. */
   readonly insteadOf?: EvaluatedTask;
 };
 
@@ -63,9 +67,9 @@ export class ClusterView {
   #usage: ClusterUsage | undefined;
   #held: readonly HeldVolume[] | undefined;
   #wakeAtMs: number | undefined;
-  /** An answer came from other services, from allocations or from metrics. */
+  /** Whether the current service's plan read other services, allocations or metrics. */
   #isClusterWide = false;
-  /** An answer can change without any record of it. */
+  /** Whether the current service's plan read a value that can change without any record changing. */
   #needsRecheck = false;
 
   constructor(world: World, nowMs: number) {
@@ -74,7 +78,10 @@ export class ClusterView {
     this.nowMs = nowMs;
   }
 
-  /** Runs the decisions about one service and returns what they depended on; undefined if they must run again in any case. */
+  /**
+   * Plans one service by calling `planService`, and returns the inputs that the result depends on. Returns undefined if
+   * the service must be planned again in any case.
+   */
   restOf(decide: () => void): Rest | undefined {
     const before = this.#wakeAtMs;
     this.#wakeAtMs = undefined;
@@ -87,19 +94,19 @@ export class ClusterView {
     return this.#needsRecheck ? undefined : { wakeAtMs, isByItself: !this.#isClusterWide, nodes: this.#presence.asked };
   }
 
-  /** The time of the next useful plan if nothing else changes. */
+  /** The time at which the planner must run again if nothing else changes. */
   get wakeAtMs(): number | undefined {
     return this.#wakeAtMs;
   }
 
-  /** Whether this time has come. If not, the planner runs again then. */
+  /** Whether this time has been reached. If not, schedules the planner to run again at that time. */
   isDue(atMs: number): boolean {
     if (atMs <= this.nowMs) return true;
     this.#wakeAtMs = Math.min(this.#wakeAtMs ?? atMs, atMs);
     return false;
   }
 
-  /** A service with its tasks, oldest first. */
+  /** Returns a snapshot of a service with its tasks, oldest first. */
   snapshotOf(service: Service, tasks: readonly Task[]): ServiceSnapshot {
     const { rollout } = this.#world.state;
     const versionOf = (number: number): ServiceVersion | undefined => this.#version(service.id, number);
@@ -107,12 +114,12 @@ export class ClusterView {
     return { ...of, versionOf, rollout: rollout.get(service.id), tasks: this.evaluate(tasks, of) };
   }
 
-  /** `of`: the service of the tasks, unless it was removed. */
+  /** Evaluates tasks. `owner` is their service and its version; it is absent if the service was removed. */
   evaluate(tasks: readonly Task[], of?: Pick<ServiceSnapshot, "service" | "version">): readonly EvaluatedTask[] {
     return tasks.map((task) => evaluateTask(this.#world, of, task, this.#isTerminating(task)));
   }
 
-  /** The stored state of a job, and its kept runs, oldest first. */
+  /** Returns the stored state of a job and its stored runs, oldest first. */
   jobOf(service: Service): { readonly job: JobState | undefined; readonly runs: readonly JobRun[] } {
     return { job: this.#world.state.job.get(service.id), runs: runsOf(this.#world, service) };
   }
@@ -121,14 +128,14 @@ export class ClusterView {
     return this.#world.state.serviceVersion.get(versionKey(id, number));
   }
 
-  /** A version that must exist, because tasks use it or are created from it. */
+  /** Returns a version that must exist, because tasks use it or are created from it. */
   keptVersion(id: ServiceId, number: number): ServiceVersion {
     const version = this.#version(id, number);
     invariant(version !== undefined, `service ${id} has no version ${number}`);
     return version;
   }
 
-  /** davit is stopping it, and its container may still exist. */
+  /** Whether davit is stopping the task and its container may still exist. */
   #isTerminating(task: Task): boolean {
     const world = this.#world;
     if (hasOwnLease(world, task)) return task.desired === "running" ? task.withdrawal !== undefined : this.mayRun(task);
@@ -137,15 +144,16 @@ export class ClusterView {
   }
 
   /**
-   * Whether a container of the task may still run. A task that must never run twice has stopped when its node says so, or when the
-   * coordinator saved the stop and the node has been silent for longer than the task may run.
+   * Whether a container of the task may still be running. A task that must never run twice has stopped only when its
+   * node reports that, or when the stop is committed and the node has been silent for longer than the task may keep
+   * running.
    */
   mayRun(task: Task): boolean {
     const world = this.#world;
     if (task.nodeId === undefined || isOnDeadNode(world, task) || isOver(world.state, task)) return false;
     if (!hasOwnLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
-    // a node that reconnects now may still get the old assignments
+    // A node that reconnects now may still get the old assignments.
     if (world.routesGeneration < (task.endsFrom ?? 0)) return true;
     return !this.isSilentFor(task.nodeId, goneAfter(world, task));
   }
@@ -187,33 +195,36 @@ export class ClusterView {
     return isAnyNodeSilent(this.#world);
   }
 
-  /** More than half of the nodes are silent, perhaps because the coordinator is cut off. Nothing is replaced. */
+  /**
+   * True while more than half of the nodes are silent, perhaps because the coordinator is cut off. No tasks are
+   * replaced during that time.
+   */
   get failoverSuspended(): boolean {
     return this.#world.failoverSuspended;
   }
 
-  /** Whether a lost node has been silent for this long. If not, the planner runs again then. */
+  /** Whether a lost node has been silent for this long. If not, schedules the planner to run again when it has. */
   isSilentFor(id: NodeId, ms: number): boolean {
     if (!isLost(this.#world, id)) return false;
-    // silence is measured with the boot clock, and the wall clock may be set: so check this service in every plan
+    // Silence is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
     this.#needsRecheck = true;
     const leftMs = ms - this.#world.silentMs(id);
     return this.isDue(this.nowMs + Math.max(0, leftMs));
   }
 
-  /** The nodes on which a global service with this version runs, sorted by id. */
+  /** Returns the nodes on which a global service with this version runs, sorted by ID. */
   eligibleNodes(version: ServiceVersion, tasks: readonly EvaluatedTask[]): readonly NodeId[] {
     const records = tasks.map(({ record }) => record);
     return eligibleNodes(this.#world, version, records);
   }
 
-  /** Names of connected nodes that have not applied the routes of this generation yet. */
+  /** Returns the names of nodes that are not lost and have not applied this routes generation yet. */
   nodesBehind(generation: number): readonly string[] {
     this.#isClusterWide = true;
     return lagging(this.#world, generation).map(({ name }) => name);
   }
 
-  /** The first generation of routes without what is removed now; 0 while there are no routes. */
+  /** The first routes generation that will reflect this plan's removals, or 0 while there are no routes. */
   get nextGeneration(): number {
     const { routesGeneration } = this.#world;
     return routesGeneration === 0 ? 0 : routesGeneration + 1;
@@ -227,7 +238,7 @@ export class ClusterView {
     return taskName(task, this.#world.state);
   }
 
-  /** "web.1 on n2 stops first": why a replacement waits. */
+  /** Returns the wait reason for a replacement whose predecessor must stop first, such as "web.1 on n2 stops first". */
   waitForStop(task: Task): Wait {
     const where = this.nodeName(task.nodeId);
     const reason = `${this.taskName(task)} on ${where} stops first`;
@@ -238,17 +249,17 @@ export class ClusterView {
       : { reason, waitsFor: "task" };
   }
 
-  /** Why the service's tasks wait for a dependency. */
+  /** Returns the wait reason if the service's tasks wait for a dependency. */
   waitForDependency(snapshot: ServiceSnapshot): Wait | undefined {
     const reason = this.unmetDependency(snapshot);
     return reason === undefined ? undefined : { reason, waitsFor: "service" };
   }
 
-  /** The dependency that the current version of the service still waits for, as a sentence. */
+  /** Describes the dependency that the service's current version still waits for, if any. */
   unmetDependency({ service, version, tasks }: ServiceSnapshot): string | undefined {
     if (version.spec.dependsOn === undefined) return undefined;
     this.#isClusterWide = true;
-    // it is asked for each slot and has one answer
+    // Cached, because this is called for each slot and the result is the same.
     if (!this.#unmet.has(service.id)) {
       const records = tasks.map(({ record }) => record);
       this.#unmet.set(service.id, heldBack(this.#world, service, version, records)?.reason);
@@ -256,14 +267,14 @@ export class ClusterView {
     return this.#unmet.get(service.id);
   }
 
-  /** The last successful run of each of these jobs, by job id. */
+  /** Returns the number of the last successful run of each named job, by job ID. */
   successesOf(names: readonly string[]): JobState["followed"] {
     if (names.length > 0) this.#isClusterWide = true;
     const jobs = names.flatMap((name) => serviceNamed(this.#world, name) ?? []);
     return Object.fromEntries(jobs.map(({ id }) => [id, this.#world.state.job.get(id)?.succeeded ?? 0]));
   }
 
-  /** What is allocated on each node. Made on first use, because most plans place nothing. */
+  /** The allocations on each node. They are computed on first use, because most plans place nothing. */
   get usage(): ClusterUsage {
     this.#isClusterWide = true;
     if (this.#usage === undefined) {
@@ -273,7 +284,7 @@ export class ClusterView {
     return this.#usage;
   }
 
-  /** Records that this plan stops a task. False if it is recorded already. */
+  /** Records that this plan stops a task. Returns false if that was already recorded. */
   noteStop(task: Task): boolean {
     if (this.#stopping.has(task.id)) return false;
     this.#stopping.set(task.id, task);
@@ -286,28 +297,28 @@ export class ClusterView {
     return this.#stopping.has(id);
   }
 
-  /** The node for a task, or why there is none. `from`: that of the task that it replaces. */
+  /** Returns the node for a task, or the reason why there is none. `from` is the node of the task that it replaces. */
   place(request: PlacementRequest, from?: NodeId): Placement {
     const placement =
       from === undefined
         ? place(this.#world, this.usage, this.nowMs, request)
         : placeInstead(this.#world, this.usage, this.nowMs, request, from);
-    // no record changes when the coordinator stops waiting for nodes to connect
+    // No record changes when the coordinator stops waiting for nodes to connect.
     if ("isSoon" in placement) this.#needsRecheck = true;
     return placement;
   }
 
-  /** The node on which tasks of lower priority can make room. */
+  /** Finds a node on which stopping lower-priority tasks makes room. */
   planPreemption(request: PlacementRequest): Preemption | undefined {
     return planPreemption(this.#world, this.usage, this.nowMs, request);
   }
 
-  /** Whether some node could take another task of this version now. */
+  /** Whether another task of this version would fit on some node now. */
   wouldFit(service: Service, version: number, spot: Spot): boolean {
     return this.placeFor(service, version, spot) !== undefined;
   }
 
-  /** Where another task of this version would go now; undefined if no node takes it. */
+  /** Returns where another task of this version would be placed now, or undefined if no node is eligible. */
   placeFor(service: Service, version: number, { slot, onlyNode, insteadOf }: Spot): Placed | undefined {
     const made = this.keptVersion(service.id, version);
     const request = placementRequest(service, made, { force: service.force, onlyNode, slot }, new Set());
@@ -316,7 +327,10 @@ export class ClusterView {
     return "placed" in placement ? placement.placed : undefined;
   }
 
-  /** Whether data that the task had on its node is to be deleted. Its container would keep that in use. */
+  /**
+   * Whether the data of one of the task's volumes is due for deletion on its node. The task's container would keep that
+   * volume in use.
+   */
   hasDoomedData({ nodeId, volumes }: Task): boolean {
     const { volumeDeletion } = this.#world.state;
     if (volumeDeletion.size === 0) return false;
@@ -328,7 +342,10 @@ export class ClusterView {
     return (this.nodeStatus(id)?.protocol ?? 1) >= PREPARATION;
   }
 
-  /** Why a task waits for another task of its slot: what stands in its way even without that one, else that the other stops first. */
+  /**
+   * Returns the wait reason for a task that waits for another task of its slot. If the task would not fit even without
+   * the other one, that is the reason. Otherwise the reason is that the other task stops first.
+   */
   waitForOther(service: Service, task: Task, other: Task): Wait {
     const version = this.keptVersion(service.id, task.specVersion);
     const request = placementRequest(service, version, task, new Set());
@@ -336,12 +353,14 @@ export class ClusterView {
     return "placed" in placement ? this.waitForStop(other) : { reason: placement.reason };
   }
 
-  /** Why the task can only wait: its local data is on nodes that are unavailable. */
+  /**
+   * Returns the reason why a task has to wait for its pinned volumes, for example because their nodes are unavailable.
+   */
   unavailableData(of: Pick<PlacementRequest, "template" | "mode" | "slot">): string | undefined {
     return pinnedAway(this.#world, this.usage, of);
   }
 
-  /** The volumes of its own that the replica of a new task lacks. This plan makes them. */
+  /** Returns the per-replica volumes that a new task still needs, and records that this plan creates them. */
   newVolumes({ serviceId, specVersion, slot }: Task, newId: IdSource): readonly Volume[] {
     const { template } = this.keptVersion(serviceId, specVersion).spec;
     return lackingVolumes(this.#world.state, template, slot).flatMap((spec) => {
@@ -350,14 +369,17 @@ export class ClusterView {
     });
   }
 
-  /** Why a task must end now: data of its volume is being put in place. It starts again with that. */
+  /**
+   * Returns the reason why a task must stop now because a transfer is putting its volume's data in place. The task
+   * starts again with the new data.
+   */
   reasonToYield({ nodeId, volumes }: Task): string | undefined {
     if (nodeId === undefined || volumes.length === 0) return undefined;
     this.#held ??= heldVolumes(this.#world.state);
     return this.#held.find(({ volume, nodeIds }) => volumes.includes(volume) && nodeIds.includes(nodeId))?.why;
   }
 
-  /** The task that this slot must run next to (`x-davit.with`), or a sentence on why there is none. */
+  /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */
   colocatedTask(partner: string, slot: number): Task | string {
     return colocatedTask(this.#world, this.usage, partner, slot);
   }

@@ -1,4 +1,4 @@
-// Decides which task stays when a slot has several: after a node came back, during a move, or during an update. Pure.
+// Decides which task to keep when a slot has several: after a node came back, during a move, or during an update. Pure.
 
 import type { ClusterView } from "./cluster-view.ts";
 import { drainUntilMs, isDrainOver, reasonToMove, requestedMove } from "./moves.ts";
@@ -6,10 +6,10 @@ import type { PlanBuilder } from "./plan-builder.ts";
 import { isPrepared } from "./prepared.ts";
 import { type EvaluatedTask, isWorking, type ServiceSnapshot } from "./service-snapshot.ts";
 
-/** A replacement that has been healthy for this long stays when the original comes back. */
+/** A replacement that has been healthy for this long is kept when the original task comes back. */
 const REPLACEMENT_STAYS_MS = 60_000;
 
-/** Ends a task on a lost node once its replacement, of the same version or a newer one, has been healthy for a minute. */
+/** Stops a task on a lost node once its replacement, of the same or a newer version, has been healthy for a minute. */
 export function retireLost(
   builder: PlanBuilder,
   lost: readonly EvaluatedTask[],
@@ -23,7 +23,10 @@ export function retireLost(
   }
 }
 
-/** Counts by the agent's wall clock, but never from before the task was assigned by the coordinator's. */
+/**
+ * Whether a task has been healthy for a minute. The start time comes from the agent's wall clock, but is never earlier
+ * than the assignment time on the coordinator's clock.
+ */
 function isReadyForLong(view: ClusterView, { record, status, isHealthy }: EvaluatedTask): boolean {
   if (!isHealthy) return false;
   const sinceMs = Math.max(status?.stateAtMs ?? view.nowMs, record.assignedAtMs ?? 0);
@@ -31,8 +34,9 @@ function isReadyForLong(view: ClusterView, { record, status, isHealthy }: Evalua
 }
 
 /**
- * A task of the current version that works wins. A task that must move ends when its replacement works. Between equals the original stays.
- * `moveTo`: the version for the replacement of a task that must move; while a rollout is paused it is an older one.
+ * Stops the surplus tasks of a slot. A working task of the current version wins. A task that must move stops when its
+ * replacement works. Among equal tasks the original is kept. `versionForMove` returns the version for the replacement
+ * of a task that must move; while a rollout is paused, that is an older version.
  */
 export function resolveDuplicates(
   builder: PlanBuilder,
@@ -45,7 +49,7 @@ export function resolveDuplicates(
   const working = current.filter(isWorking);
   const winner = working.find((task) => reasonToMove(view, task) === undefined) ?? working[0];
   const older = winner === undefined ? undefined : olderToMoveTo(view, snapshot, winner, moveTo);
-  // otherwise tasks of older versions could wait for each other forever
+  // Tasks of older versions must be stopped here, or they could wait for each other forever.
   const beaten = (task: EvaluatedTask): boolean =>
     winner !== undefined && !current.includes(task) && task.record.specVersion !== older;
   for (const task of present) if (beaten(task)) builder.end(task, `updated to version ${winner?.record.specVersion}`);
@@ -68,7 +72,9 @@ export function resolveDuplicates(
   } else if (equals.length > 1) keepOldestHealthy(builder, equals);
 }
 
-/** The version of a moving task's replacement, if that is not what the service should run. */
+/**
+ * Returns the version for a moving task's replacement if it has another template than the service's current version.
+ */
 function olderToMoveTo(
   view: ClusterView,
   { version, versionOf }: ServiceSnapshot,
@@ -82,7 +88,10 @@ function olderToMoveTo(
 
 type Pair = { readonly original: EvaluatedTask; readonly replacement: EvaluatedTask };
 
-/** Replacements with their originals, newest first: a chain of replacements is resolved from its end, one pair at a time. */
+/**
+ * Pairs replacements with their originals, newest first. A chain of replacements is resolved from its end, one pair at
+ * a time.
+ */
 function pairs(tasks: readonly EvaluatedTask[]): readonly Pair[] {
   return tasks.toReversed().flatMap((replacement) => {
     const original = tasks.find((task) => task.record.id === replacement.record.replaces);
@@ -91,8 +100,8 @@ function pairs(tasks: readonly EvaluatedTask[]): readonly Pair[] {
 }
 
 /**
- * Ends a task that must move when its replacement works, or is prepared and waits for that. A drained node is emptied even if no other node can take the task: then the
- * replacement waits and says why.
+ * Stops a task that must move once its replacement works, or is prepared and waits for the stop. A draining node is
+ * emptied even if no other node can run the task; the replacement then waits and reports why.
  */
 function giveWay(builder: PlanBuilder, snapshot: ServiceSnapshot, { original, replacement }: Pair): void {
   const { view } = builder;
@@ -111,7 +120,7 @@ function isRequested({ service }: ServiceSnapshot, { original, replacement }: Pa
   return nodeId !== undefined && requestedMove(service, original.record.id)?.nodeId === nodeId;
 }
 
-/** Finishes a requested move: the replacement takes over as soon as it works. */
+/** Finishes a requested move: the replacement takes over as soon as it is healthy. */
 function settleMove(builder: PlanBuilder, { original, replacement }: Pair): void {
   const where = builder.view.nodeName(replacement.record.nodeId);
   if (replacement.isHealthy) builder.end(original, `rebalanced to ${where}`);
@@ -120,7 +129,10 @@ function settleMove(builder: PlanBuilder, { original, replacement }: Pair): void
   else if (original.isCompleted) builder.end(replacement, "the previous task has completed");
 }
 
-/** After a node came back its task stays, unless the replacement has been healthy for a minute. */
+/**
+ * Resolves a pair after a lost node came back. The original task is kept, unless the replacement has been healthy for a
+ * minute.
+ */
 function settleReturn(builder: PlanBuilder, { original, replacement }: Pair): void {
   const where = builder.view.nodeName(original.record.nodeId);
   if (isReadyForLong(builder.view, replacement)) builder.end(original, "its replacement has been ready for a minute");

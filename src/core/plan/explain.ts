@@ -1,5 +1,5 @@
-// Explains where a service's tasks can run: applies the planner's filters and scores to every node, for the task that waits or for one more
-// task. Pure.
+// Explains where a service's tasks can run. It applies the planner's filters and scores to every node, for a waiting
+// task or, if none is waiting, for one additional task. Pure.
 
 import { taskName } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -11,15 +11,15 @@ import { explain, type Explanation } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 
 export type ServiceExplanation = {
-  /** The waiting task that was checked; absent: one more task of the service. */
+  /** The waiting task that was checked, or undefined if an additional task was checked instead. */
   readonly about: Task | undefined;
-  /** Why tasks wait, the most frequent reason first, with the tasks' names. */
+  /** The reasons why tasks are waiting, most frequent first, with the names of the tasks. */
   readonly waiting: readonly { readonly reason: string; readonly tasks: readonly string[] }[];
   /** Eligible nodes by rank, then the others by name. */
   readonly nodes: readonly (Explanation & { readonly tasks: number })[];
 };
 
-/** Checks every node. A task that is for one node only is checked there only. */
+/** Checks every node. A task that is bound to one node is checked only on that node. */
 export function explainService(world: World, nowMs: number, service: Service): ServiceExplanation {
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id && task.desired === "running");
@@ -57,7 +57,7 @@ function explanations(world: World, nowMs: number, service: Service, about: Task
   };
   const isEverywhere = service.mode.kind === "global" || service.mode.kind === "global-job";
   if (!isEverywhere) return ask(about?.onlyNode);
-  // each node has its own slot, so each is checked for its own
+  // A global service has one slot per node, so each node is checked for its own slot.
   return [...world.state.node.values()]
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .flatMap((node) => ask(node.id).filter((told) => told.node.id === node.id));

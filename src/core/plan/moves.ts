@@ -1,5 +1,6 @@
-// Moves tasks to other nodes without a new version: which ones must move, which ones a user asked to move, and how many at once. Never more
-// than the service's updates may change at once. Also lists what a host that shuts down waits for. Pure.
+// Decides which tasks must move to another node without a new version, tracks the moves that users requested, and
+// limits moves to the service's update parallelism. Also lists the tasks that a host waits for when it shuts down.
+// Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import { parallelismOf } from "../facts/rollouts.ts";
@@ -13,11 +14,11 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { type EvaluatedTask, isWorking, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
 
-/** How many more tasks of a service may start to move in this plan. */
+/** Counts how many more tasks of a service may start to move in this plan. */
 export class MoveBudget {
   #left: number;
   readonly #limit: number;
-  /** Whether a task of the service is being replaced already, or starts to be in this plan. */
+  /** Whether a task of the service is already being replaced, or its replacement starts in this plan. */
   #isUsed: boolean;
 
   constructor(view: ClusterView, { version }: ServiceSnapshot, slots: readonly Slot[]) {
@@ -28,7 +29,10 @@ export class MoveBudget {
     this.#isUsed = moving > 0;
   }
 
-  /** Uses the budget for a healthy task; a task that does not work may move at any time. False: not now. */
+  /**
+   * Consumes one unit of the budget for a healthy task; an unhealthy task may move at any time. Returns false if the
+   * task must wait.
+   */
   take({ isHealthy }: EvaluatedTask): boolean {
     if (!isHealthy) return true;
     if (this.#left <= 0) return false;
@@ -42,15 +46,15 @@ export class MoveBudget {
     return this.#left > 0 && !(alone === true && this.#isUsed);
   }
 
-  /** Why a task cannot move yet. */
+  /** The reason why a task cannot move yet. */
   get reason(): string {
     return `moves later: ${this.#limit === 1 ? "one task of the service changes" : `${this.#limit} tasks of the service change`} at a time`;
   }
 }
 
 /**
- * Whether a slot is being changed: its task starts, or is being replaced. Failed tasks, tasks without a node, tasks that are only prepared and
- * tasks on lost nodes do not count.
+ * Whether a slot is in transition: its task is starting or being replaced. Failed tasks, unplaced tasks, tasks that are
+ * only prepared and tasks on lost nodes do not count.
  */
 function isInMotion(view: ClusterView, { active, terminating }: Slot): boolean {
   const present = active.filter((task) => !task.isOnLostNode);
@@ -66,7 +70,7 @@ function isInMotion(view: ClusterView, { active, terminating }: Slot): boolean {
   return !isTakenOver && present.some((task) => isStarting(task) || isPreparedMove(view, task, present));
 }
 
-/** Its node prepares it, because the task that it replaces must leave its own. */
+/** Whether the task is only prepared, and replaces a task that must leave its node. */
 function isPreparedMove(view: ClusterView, { record }: EvaluatedTask, present: readonly EvaluatedTask[]): boolean {
   if (!isOnlyPrepared(record)) return false;
   return present.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
@@ -76,19 +80,22 @@ function isSuccessor({ record }: EvaluatedTask, present: readonly EvaluatedTask[
   return present.some((other) => other.record.id === record.replaces);
 }
 
-/** Whether a drain's deadline has passed: then all tasks that are left there stop. */
+/** Whether the drain deadline of the task's node has passed. All remaining tasks on the node are then stopped. */
 export function isDrainOver(view: ClusterView, task: EvaluatedTask): boolean {
   const untilMs = drainUntilMs(view, task);
   return untilMs !== undefined && view.isDue(untilMs);
 }
 
-/** The drain's deadline. Until then a task that fits on no other node stays; undefined: it stops at once. */
+/**
+ * Returns the drain deadline of the task's node. A task that fits on no other node stays until then. Without a deadline
+ * it stops immediately.
+ */
 export function drainUntilMs(view: ClusterView, { record }: EvaluatedTask): number | undefined {
   const node = view.node(record.nodeId);
   return node?.availability === "drain" ? node.drainUntilMs : undefined;
 }
 
-/** The requested move of a task, if it is still pending. */
+/** Returns the requested move of a task, if it is still pending. */
 export function requestedMove({ moves }: Service, taskId: TaskId): Move | undefined {
   return moves?.find((move) => move.taskId === taskId);
 }
@@ -98,7 +105,10 @@ function isMadeFor({ taskId, nodeId }: Move, task: Task): boolean {
   return task.replaces === taskId && task.nodeId === nodeId;
 }
 
-/** Drops requested moves that are done, failed, or obsolete because of an update or a lost node. True if any was dropped. */
+/**
+ * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. Returns true
+ * if any was dropped.
+ */
 export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
   const moves = service.moves ?? [];
   const kept = moves.filter((move) => {
@@ -112,7 +122,10 @@ export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnaps
   return true;
 }
 
-/** Drops all pending moves when none of them can start and nothing else is in progress. A move that can still start may make room for the others. */
+/**
+ * Drops all pending moves if none of them can start and none is in progress. As long as one move can start, it may make
+ * room for the others.
+ */
 export function dropStuckMoves(builder: PlanBuilder, world: World): void {
   const { state } = world;
   const waiting = [...state.service.values()].filter(({ moves }) => moves !== undefined);
@@ -132,13 +145,13 @@ export function dropStuckMoves(builder: PlanBuilder, world: World): void {
     builder.steps.push({ kind: "moved", service, moves: [], why: "their target nodes cannot take them any more" });
 }
 
-/** It is stopping on a connected node, and will free its resources there. */
+/** Whether the task is terminating on a node that is not lost, and so will free its resources there. */
 function isLeaving(world: World, task: Task): boolean {
   const isWanted = task.desired === "running" && task.withdrawal === undefined;
   return !isWanted && !isOver(world.state, task) && !isOnLostNode(world, task);
 }
 
-/** Why a task must leave its node; undefined if it may stay. */
+/** Returns the reason why a task must leave its node, or undefined if it may stay. */
 export function reasonToMove(
   view: ClusterView,
   { record, template, isOnLeavingNode }: EvaluatedTask,
@@ -151,7 +164,7 @@ export function reasonToMove(
   const followed = partner === undefined ? undefined : view.colocatedTask(partner, record.slot);
   if (typeof followed === "object" && followed.nodeId !== node.id)
     return `${partner}.${record.slot} is on ${view.nodeName(followed.nodeId)} now`;
-  // the task that it must run next to moves first
+  // A co-located task waits until its partner task has moved.
   if (node.availability === "drain" && typeof followed !== "object") return `${node.name} is draining`;
   if (isOnLeavingNode && typeof followed !== "object") return `${node.name} shuts down`;
   const status = view.nodeStatus(node.id);
@@ -162,15 +175,15 @@ export function reasonToMove(
 }
 
 export type Leaving = {
-  /** They stop here as soon as their replacements work elsewhere. */
+  /** Tasks that stop on this node as soon as their replacements work elsewhere. */
   readonly moving: readonly Task[];
-  /** They stop with the host, because their data is there or no other node takes them. */
+  /** Tasks that stop with the host, because their data is there or no other node is eligible. */
   readonly staying: readonly Task[];
 };
 
 /**
- * Tasks on a node whose host shuts down. Call it when the planner has nothing left to do: by then every moving task has a replacement. A
- * replacement that fails is not waited for.
+ * Classifies the tasks on a node whose host is shutting down. Call it when the planner has nothing left to do, because
+ * by then every moving task has a replacement. A task whose replacement fails counts as staying.
  */
 export function leavingTasks(state: State, nodeId: NodeId): Leaving {
   const tasks = [...state.task.values()];

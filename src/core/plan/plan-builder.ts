@@ -1,5 +1,5 @@
-// Collects the steps of one plan. It has methods for what every decision needs: create a task, place a waiting one, stop one gracefully.
-// Each takes effect on the ClusterView at once, so that the next decision sees what is allocated.
+// Collects the steps of one plan, with helpers to create a task, place a waiting task and stop a task gracefully. Each
+// helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
 import { isEnded, isOnlyPrepared } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
@@ -13,8 +13,8 @@ import type { Step } from "./step.ts";
 import { type Wait, waitingFor } from "./wait.ts";
 
 /**
- * How long a stop waits for nodes to apply routes without the task. It is longer than a lease: a node that is still behind then is lost or
- * broken.
+ * How long a stop waits for nodes to apply routes without the task. This is longer than a lease, so a node that is
+ * still behind by then is lost or broken.
  */
 export const WITHDRAWAL_DEADLINE_MS = 10_000;
 
@@ -23,14 +23,14 @@ export type NewTask = {
   readonly version: number;
   readonly why: string;
   readonly replaces?: TaskId | undefined;
-  /** The number of the job's run that it belongs to. */
+  /** The number of the job run that the task belongs to. */
   readonly run?: number;
   readonly onlyNode?: NodeId | undefined;
-  /** Place it on this node now; later it may run on others. */
+  /** Places the task on this node now, without binding it to that node. */
   readonly targetNode?: NodeId;
   /** Nodes to use only if no other is eligible. */
   readonly avoid?: ReadonlySet<NodeId>;
-  /** Why it gets no node yet. */
+  /** If set, the task is not placed yet and waits for this reason. */
   readonly hold?: Wait | undefined;
 };
 
@@ -45,12 +45,12 @@ export class PlanBuilder {
     this.#newId = newId;
   }
 
-  /** Saves the new state of a rollout. */
+  /** Adds a step that saves the new state of a rollout. */
   noteRollout(rollout: Rollout, why: string): void {
     this.steps.push({ kind: "rollout", rollout, atMs: this.view.nowMs, why });
   }
 
-  /** Creates a task for a slot. It is placed now unless `hold` is set or no node is eligible. */
+  /** Creates a task for a slot. It is placed immediately unless `waitReason` is set or no node is eligible. */
   create(snapshot: ServiceSnapshot, input: NewTask): void {
     const { service } = snapshot;
     const { nowMs } = this.view;
@@ -94,7 +94,7 @@ export class PlanBuilder {
     };
   }
 
-  /** Creates the replacement of a task that stops first. Its node prepares it meanwhile. */
+  /** Creates the replacement of a task that must stop first. The replacement's node prepares it in the meantime. */
   prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Placed, before: Task): void {
     const waiting = waitingFor(this.view.waitForStop(before));
     const base = this.#newTask(snapshot, input);
@@ -103,18 +103,18 @@ export class PlanBuilder {
     this.#book(snapshot.service, task, placed.nodeId);
   }
 
-  /** Has a node prepare a task that waited for one. `before`: the task that stops first. */
+  /** Places a waiting task so that its node prepares it. `predecessor` is the task that must stop first. */
   prepareWaiting({ service }: ServiceSnapshot, { record }: EvaluatedTask, placed: Placed, before: Task): void {
     this.steps.push({ kind: "place", taskId: record.id, ...placed, preparedFor: before.id, atMs: this.view.nowMs });
     this.#book(service, { ...record, ...placed, onlyPrepare: true, replaces: before.id }, placed.nodeId);
   }
 
-  /** Whether this plan has found a node for a task that waited. Its record says so only in the next plan. */
+  /** Whether this plan has placed a waiting task. The task's record shows that only in the next plan. */
   isPlacedNow({ record }: EvaluatedTask): boolean {
     return this.#placed.has(record.id);
   }
 
-  /** Places a task that waits, or updates the reason why it waits. */
+  /** Places a waiting task, or updates its wait reason. */
   placeWaiting({ service }: ServiceSnapshot, task: EvaluatedTask, avoid: ReadonlySet<NodeId>): void {
     const { record } = task;
     const placement = this.#place(service, record, this.view.keptVersion(service.id, record.specVersion), avoid);
@@ -128,13 +128,16 @@ export class PlanBuilder {
     }
   }
 
-  /** Saves why a task waits, if that has changed. An empty reason: it does not wait. */
+  /** Saves a task's wait reason if it has changed. An empty reason means that the task does not wait. */
   wait({ record }: EvaluatedTask, { reason, waitsFor }: Wait): void {
     if ((record.waiting ?? "") === reason && record.waitsFor === waitsFor) return;
     this.steps.push({ kind: "wait", taskId: record.id, reason, ...(waitsFor === undefined ? {} : { waitsFor }) });
   }
 
-  /** Stops a task gracefully: removes it from the routes first. Skips this step if nothing of it runs or its node is lost. */
+  /**
+   * Stops a task gracefully by removing it from the routes first. That step is skipped if the task has no running
+   * container or its node is lost.
+   */
   end(task: EvaluatedTask, why: string): void {
     const { record, status, isOnLostNode } = task;
     if (record.withdrawal !== undefined || !this.view.noteStop(record)) return;
@@ -143,15 +146,16 @@ export class PlanBuilder {
     } else if (isOnLostNode || isEnded(status) || isOnlyPrepared(record)) {
       this.#stop(task, why);
     } else {
-      // the current routes still contain it, the next ones will not
+      // The current routes still contain the task; the next generation will not.
       const { nowMs, nextGeneration } = this.view;
       this.steps.push({ kind: "withdraw", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, why });
     }
   }
 
   /**
-   * Stops a task whose replacement waits for that. If no other task serves, it stays in the routes until it has stopped and does not wait for
-   * open connections: one client that keeps a connection would leave all others without the service. A drain time in the file takes precedence.
+   * Stops a task whose replacement waits for the stop. If no other task is serving, this one stays in the routes until
+   * it has stopped, and its connections are not drained: one client with an open connection would leave all others
+   * without the service. A drain time in the Compose file takes precedence.
    */
   handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, why: string): void {
     const { record, status, isOnLostNode } = task;
@@ -173,7 +177,10 @@ export class PlanBuilder {
     this.steps.push({ kind: "stop", taskId: record.id, atMs: this.view.nowMs, why, ...last, ...from });
   }
 
-  /** Second step of a stop: shuts the task down when all connected nodes have applied routes without it, or after the timeout. */
+  /**
+   * Second phase of a graceful stop: shuts the task down once all connected nodes have applied routes without it, or
+   * after the timeout.
+   */
   finishWithdrawal(task: EvaluatedTask): void {
     const { withdrawal, desired, desiredReason } = task.record;
     if (withdrawal === undefined || desired !== "running") return;
@@ -205,14 +212,20 @@ export class PlanBuilder {
     return { reason: `room is made on ${this.view.nodeName(room.nodeId)}: tasks there end first` };
   }
 
-  /** A task that must never run twice waits for any other task of its slot that may still run. For a global service the node itself ensures this. */
+  /**
+   * For a task that must never run twice, returns another task of its slot that may still be running. For a global
+   * service the node itself prevents duplicates.
+   */
   #besideWhom(task: Task, { spec: { template } }: ServiceVersion): Task | undefined {
     if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;
     const others = this.view.usage.tasksOf(task.serviceId, task.slot);
     return others.find((other) => other.id !== task.id && this.view.mayRun(other));
   }
 
-  /** Allocates what the task needs on its node. The first placement of a task with a local volume decides where the data is. */
+  /**
+   * Allocates the task's resources on its node. The first placement of a task with a local volume pins the volume to
+   * that node.
+   */
   #book(service: Service, task: Task, nodeId: NodeId): void {
     const { usage } = this.view;
     usage.take(task, nodeId);

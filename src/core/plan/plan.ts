@@ -1,5 +1,6 @@
-// The planner: computes the steps from the current state towards the desired one. Planning again after the steps took effect gives what is
-// left to do, and finally nothing. Deterministic: services and slots are processed in a fixed order, and ties are resolved by id. Pure.
+// The planner's entry point: computes the steps from the current state towards the desired state. Planning again after
+// the steps were applied returns the remaining work, and eventually nothing. The result is deterministic, because
+// services and slots are processed in a fixed order and IDs break ties. Pure.
 
 import { isBeside } from "../facts/rollouts.ts";
 import { isFunction } from "../model/function.ts";
@@ -38,7 +39,10 @@ import type { Step } from "./step.ts";
 
 export type Plan = {
   readonly steps: readonly Step[];
-  /** When to plan again if nothing changes (coordinator's wall clock); undefined: not before a change. */
+  /**
+   * When to plan again if nothing changes, on the coordinator's wall clock. Undefined if only a change requires a new
+   * plan.
+   */
   readonly wakeAtMs: number | undefined;
   /** Services that are up to date. */
   readonly settled: readonly Settled[];
@@ -47,9 +51,12 @@ export type Plan = {
 export type Settled = Rest & { readonly id: ServiceId };
 
 export type PlanScope = {
-  /** Stop after the service that reaches this number of steps. The steps of one service are never split, so that each plan is complete. */
+  /**
+   * Planning stops after the service that reaches this number of steps. The steps of one service are never split, so
+   * that each plan is self-contained.
+   */
   readonly limit?: number;
-  /** Services that are still up to date since an earlier plan: they are skipped. */
+  /** Identifies services that are still up to date since an earlier plan. They are skipped. */
   readonly isSettled?: (id: string) => boolean;
 };
 
@@ -65,7 +72,7 @@ export function plan(
   const builder = new PlanBuilder(view, newId);
   const { steps } = builder;
   const settled: Settled[] = [];
-  // a service that was removed since needs all of its tasks checked
+  // A service that has since been removed is never skipped, because all its tasks must be checked.
   const isAtRest = (id: string): boolean => isSettled(id) && world.state.service.has(id);
   const tasksOf = groupTasks(world, isAtRest);
   for (const id of serviceIds(world, tasksOf, isAtRest)) {
@@ -87,7 +94,7 @@ export function plan(
   return { steps, wakeAtMs: view.wakeAtMs, settled };
 }
 
-/** The tasks of services that are not skipped, oldest first. */
+/** Groups the tasks of services that are not skipped by service, oldest first. */
 function groupTasks(world: World, isAtRest: (id: string) => boolean): ReadonlyMap<string, Task[]> {
   const groups = new Map<string, Task[]>();
   const resting = new Set<string>();
@@ -103,7 +110,9 @@ function groupTasks(world: World, isAtRest: (id: string) => boolean): ReadonlyMa
   return groups;
 }
 
-/** Existing services, highest priority first, then removed ones that still have records. */
+/**
+ * Returns the IDs of existing services, highest priority first, followed by removed services that still have records.
+ */
 function serviceIds(
   world: World,
   tasksOf: ReadonlyMap<string, unknown>,
@@ -142,7 +151,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextTick: 
   for (const slot of all.slots) pruneHistory(builder, slot.ended);
   endExtras(builder, snapshot, all);
   planWeights(builder, snapshot);
-  // a rollout changes slots only when nothing else is to do: what was just planned shows in the next pass
+  // A rollout advances only if nothing else was planned, because new steps become visible only in the next pass.
   if (builder.steps.length === before) planRollout(builder, snapshot, counted, taskSets);
 }
 
@@ -162,7 +171,7 @@ function fill(
   for (const slot of slots) planSlot(builder, snapshot, slot, budget);
 }
 
-/** A newer change replaces the rollout: the new one starts before anything else is decided. */
+/** Starts the rollout of a newer change that supersedes the current rollout. This happens before any other decision. */
 function planTakeover(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
   if (isBeside(rollout)) planSuperseded(builder, snapshot, rollout);
   planRollout(builder, snapshot, [], undefined);
@@ -193,7 +202,7 @@ function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): Slots {
   return { slots, wanted: slots.filter(isIn(wanted)), old: slots.filter(isIn(old)) };
 }
 
-/** The previous version, while its tasks run beside the new ones. */
+/** Returns the previous version while its tasks run alongside the new ones. */
 function versionBeside({ rollout, versionOf }: ServiceSnapshot): ServiceVersion | undefined {
   return isBeside(rollout) && rollout.fromVersion !== undefined ? versionOf(rollout.fromVersion) : undefined;
 }
@@ -214,7 +223,10 @@ function endExtras(builder: PlanBuilder, snapshot: ServiceSnapshot, { wanted, ol
   );
 }
 
-/** A sleeping function keeps its last ended tasks: so their logs can be read, and their nodes have the bundle for the next request. */
+/**
+ * Returns how many ended tasks to keep for a function that is scaled to zero. Keeping them leaves their logs readable
+ * and the bundle on their nodes for the next request.
+ */
 function keptWhileAsleep({ service: { asleep, mode, version }, versionOf }: ServiceSnapshot): number {
   if (asleep === undefined || mode.kind !== "replicated") return 0;
   const container = versionOf(version)?.spec.template.container;

@@ -1,6 +1,7 @@
-// Where an old task must stop before its replacement starts, the replacement's node prepares it first: it gets the image and makes the container.
-// So a wrong image name stops nothing, and the service is away only while one container stops and the next one starts. Decides when a prepared
-// task starts, and when it is not needed any more. Where both are on one node, its agent starts the new one itself when the old one has ended. Pure.
+// Decides when a prepared task starts and when it is no longer needed. If an old task must stop before its replacement
+// starts, the replacement's node first pulls the image and creates the container. So a wrong image name stops nothing,
+// and the service is down only between the stop and the start. If both tasks are on one node, the agent starts the new
+// one as soon as the old one has exited. Pure.
 
 import { isHalted } from "../facts/rollouts.ts";
 import { isEnded, isOnlyPrepared } from "../facts/tasks.ts";
@@ -12,14 +13,14 @@ import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
 import { needsStopFirst } from "./stop-first.ts";
 
-/** Its container is made and waits for its start. */
+/** Whether the task's container has been created and waits to be started. */
 export function isPrepared({ record, status }: EvaluatedTask): boolean {
   return isOnlyPrepared(record) && status?.state === "ready";
 }
 
 /**
- * Whether the new task can be prepared while the old one runs. A task that must never run twice is not even placed beside another one, and older
- * agents start all that they get.
+ * Whether the new task can be prepared while the old one runs. A task that must never run twice is not even placed next
+ * to another one, and older agents start every task that they receive.
  */
 export function mayBePrepared(
   view: ClusterView,
@@ -30,12 +31,12 @@ export function mayBePrepared(
   return template?.onLeaseLost === "keep" && mustStop(old) && !isEnded(old.status) && view.canPrepare(nodeId);
 }
 
-/** Whether it may run, so that its replacement must wait. */
+/** Whether the task may be running, so that its replacement must wait for it to stop. */
 export function mustStop({ record, isOnLostNode }: EvaluatedTask): boolean {
   return record.desired === "running" && record.nodeId !== undefined && !isOnLostNode;
 }
 
-/** Ends tasks that were prepared and will not be started. True if there were any. */
+/** Stops prepared tasks that will never be started. Returns true if there were any. */
 export function endUselessPreparations(builder: PlanBuilder, snapshot: ServiceSnapshot): boolean {
   const before = builder.steps.length;
   for (const task of snapshot.tasks) {
@@ -55,7 +56,10 @@ function whyUseless({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: E
   return reasonToMove(view, task);
 }
 
-/** Starts a prepared task as soon as no other task of its slot has to stop first. `lost`: tasks on lost nodes that are still waited for. */
+/**
+ * Starts a prepared task as soon as no other task of its slot has to stop first. `lost` holds the tasks on lost nodes
+ * that it must still wait for.
+ */
 export function startWhenFree(
   builder: PlanBuilder,
   { active, terminating }: Slot,
@@ -69,7 +73,7 @@ export function startWhenFree(
     !isOnlyPrepared(other.record) &&
     (!other.isOnLostNode || lost.includes(other));
   const isAlone = template !== undefined && needsStopFirst(template);
-  // one on the same node may still have its ports and devices
+  // A task on the same node may still hold its ports and devices.
   const mustEnd = (other: EvaluatedTask): boolean =>
     isAlone || other.record.id === record.replaces || other.record.nodeId === record.nodeId;
   const stopping = terminating.filter(mustEnd);
@@ -83,7 +87,10 @@ export function startWhenFree(
   if (running === undefined) follow(builder, task, stopping);
 }
 
-/** Has the node start the task as soon as these have ended, if they are all there: nobody waits for reports and new assignments. */
+/**
+ * Lets the agent start the task as soon as its predecessors have exited, if they are all on the same node. This avoids
+ * waiting for status reports and new assignments.
+ */
 function follow(builder: PlanBuilder, { record }: EvaluatedTask, before: readonly EvaluatedTask[]): void {
   const { startsAfter = [] } = record;
   const after = before.map((other) => other.record.id);

@@ -1,6 +1,7 @@
-// Removes records that are no longer needed: tasks beyond the history limit, tasks of removed slots and services, unused configs, and
-// addresses. An address is reused only when every remaining node, disconnected ones included, has applied routes without it. Otherwise a
-// node that returns with old routes would send connections to the wrong service. Pure.
+// Removes records that are no longer needed: tasks beyond the history limit, tasks of removed slots and services,
+// unused configs and secret values, and quarantined addresses. An address is reused only after every node, including
+// disconnected ones, has applied routes without it. Otherwise a node that returns with old routes would send
+// connections to the wrong service. Pure.
 
 import { acknowledgedByAll } from "../facts/nodes.ts";
 import { isOver } from "../facts/tasks.ts";
@@ -12,7 +13,10 @@ import { mountedConfigs } from "../work/work-of.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 
-/** Removes the oldest ended tasks of one slot, so that `keep` are left, and those that keep old data in use. */
+/**
+ * Removes the oldest ended tasks of one slot until `keep` remain. Also removes tasks whose containers block the
+ * deletion of volume data.
+ */
 export function pruneHistory(
   builder: PlanBuilder,
   ended: readonly EvaluatedTask[],
@@ -25,7 +29,7 @@ export function pruneHistory(
     if (at < ended.length - keep || builder.view.hasDoomedData(task.record)) pruneTask(builder, task);
 }
 
-/** Removes an ended task: its agent removes the container first, if there is one. */
+/** Removes an ended task. If it has a container, its agent removes that first. */
 export function pruneTask(builder: PlanBuilder, { record, isOnDeadNode }: EvaluatedTask): void {
   builder.steps.push({ kind: "forget", taskId: record.id, now: record.nodeId === undefined || isOnDeadNode });
 }
@@ -62,7 +66,7 @@ export function planRemovedService(
     builder.steps.push({ kind: "clear", serviceId, versions, runs });
 }
 
-/** Deletes contents of configs that no kept version mounts and no volume starts with. */
+/** Deletes config contents that no stored version mounts and no volume uses as its initial files. */
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
   const mounted = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
@@ -71,7 +75,7 @@ export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (ids.length > 0) builder.steps.push({ kind: "dropConfigs", ids });
 }
 
-/** Deletes values that no secret has any more, nor any kept version of a service. */
+/** Deletes secret values that are neither the current value of a secret nor used by a stored service version. */
 export function pruneSecrets(builder: PlanBuilder, state: State): void {
   if (state.secretValue.size === 0) return;
   const used = secretValuesOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
@@ -80,11 +84,14 @@ export function pruneSecrets(builder: PlanBuilder, state: State): void {
   if (ids.length > 0) builder.steps.push({ kind: "dropSecrets", ids });
 }
 
-/** Records from which generation on the routes do not contain an address, and frees addresses that all nodes have dropped. */
+/**
+ * Quarantines the addresses of ended tasks with the first routes generation that omits them, and frees the addresses
+ * that all nodes have dropped.
+ */
 export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const { state, routesGeneration } = world;
   if (routesGeneration === 0) return;
-  // tasks that this plan ends are still in the routes of the committed state
+  // Tasks that this plan stops are still in the routes of the committed state.
   const generation = routesGeneration + 1;
   const released: Task[] = [];
   for (const task of state.task.values())

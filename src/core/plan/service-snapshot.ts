@@ -1,5 +1,5 @@
-// A snapshot of one service: its records, and each of its tasks evaluated once. All decisions about the service read it, so they agree on
-// the state of a task. Pure.
+// Defines the snapshot of one service that the planner works on: its records, and each of its tasks evaluated once. All
+// decisions about the service read the snapshot, so they agree on the state of a task. Pure.
 
 import {
   hasFailed,
@@ -23,33 +23,33 @@ import type { World } from "../model/world.ts";
 
 /** A task with its state in this plan. */
 export type EvaluatedTask = {
-  /** The database record. Evaluated fields are kept apart from it, so that none of them is saved by mistake. */
+  /** The database record. Derived fields are kept separate from it, so that none of them is saved by mistake. */
   readonly record: Task;
   readonly status: TaskStatus | undefined;
   readonly template: TaskTemplate | undefined;
-  /** It should run, and is not being stopped. */
+  /** The task should run and is not being stopped. */
   readonly isActive: boolean;
-  /** davit is stopping it, and its container may still exist. */
+  /** davit is stopping the task, and its container may still exist. */
   readonly isTerminating: boolean;
-  /** It has stopped, and is kept as history. */
+  /** The task has stopped and is kept as history. */
   readonly hasEnded: boolean;
-  /** It runs what its service should run. */
+  /** The task has the service's current template, and no restart was forced since its creation. */
   readonly isCurrent: boolean;
   readonly isHealthy: boolean;
-  /** It ended successfully, and its restart policy does not start it again. */
+  /** The task exited successfully, and its restart policy does not restart it. */
   readonly isCompleted: boolean;
   readonly hasFailed: boolean;
-  /** Its restart policy allows no further attempt. */
+  /** The task's restart policy allows no further attempt. */
   readonly hasExhaustedRetries: boolean;
   /** Its node is lost, or it is stranded. */
   readonly isOnLostNode: boolean;
   /** It does not work, and the container engine of its node does not answer. */
   readonly isStranded: boolean;
-  /** Its node was removed or confirmed dead. */
+  /** The task's node was removed or confirmed dead. */
   readonly isOnDeadNode: boolean;
-  /** Its node's host shuts down. */
+  /** The host of the task's node is shutting down. */
   readonly isOnLeavingNode: boolean;
-  /** Its agent has not yet confirmed the new limits of a running container. */
+  /** The agent has not yet confirmed the new limits of the running container. */
   readonly isResizing: boolean;
   /** The engine rejected the new limits, so the task is still outdated. */
   readonly isResizeRefused: boolean;
@@ -57,18 +57,21 @@ export type EvaluatedTask = {
 
 export type ServiceSnapshot = {
   readonly service: Service;
-  /** What it should run. */
+  /** The version that the service should run. */
   readonly version: ServiceVersion;
-  /** Its kept versions, by number. */
+  /** Looks up a stored version of the service by its number. */
   readonly versionOf: (number: number) => ServiceVersion | undefined;
   readonly rollout: Rollout | undefined;
   /** Oldest first. */
   readonly tasks: readonly EvaluatedTask[];
-  /** While two versions run side by side: which of them this plan is about, and the load-balancing weight of its tasks. */
+  /**
+   * Set while two versions run side by side: whether the new or the old tasks are being planned, and their
+   * load-balancing weight.
+   */
   readonly taskSet?: { readonly isNew: boolean; readonly weight: number };
 };
 
-/** A place for one task: a number for replicated services, a node for global ones. */
+/** The position that one task fills: a number for a replicated service, a node for a global service. */
 export type Slot = {
   readonly slot: number;
   readonly onlyNode?: NodeId;
@@ -78,7 +81,7 @@ export type Slot = {
   readonly ended: readonly EvaluatedTask[];
 };
 
-/** Evaluates a task. `of`: its service and the current version; undefined if the service was removed. */
+/** Evaluates a task. `owner` is its service with the current version, or undefined if the service was removed. */
 export function evaluateTask(
   world: World,
   of: Pick<ServiceSnapshot, "service" | "version"> | undefined,
@@ -108,12 +111,12 @@ export function evaluateTask(
   };
 }
 
-/** It is healthy or completed: nothing waits for it. */
+/** Whether the task is healthy or completed, so that nothing has to wait for it. */
 export function isWorking({ isHealthy: isInService, isCompleted }: EvaluatedTask): boolean {
   return isInService || isCompleted;
 }
 
-/** Groups the tasks of one slot. */
+/** Groups the tasks of one slot by their state. */
 export function slotOf(slot: number, tasks: readonly EvaluatedTask[], onlyNode?: NodeId): Slot {
   return {
     slot,

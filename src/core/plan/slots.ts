@@ -1,5 +1,5 @@
-// Keeps one healthy task in each slot: fills empty slots, replaces tasks of lost nodes, and moves tasks that must leave their node.
-// Rollouts are decided elsewhere, on slots that need none of this. Pure.
+// Keeps one healthy task in each slot: fills empty slots, replaces tasks on lost nodes, and moves tasks that must leave
+// their node. Rollouts are planned elsewhere, once the slots need none of this. Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
 import { isBeside, isHalted, lastGoodVersion, phaseOf, policyOf, spanOf } from "../facts/rollouts.ts";
@@ -15,7 +15,7 @@ import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts
 import { needsStopFirst } from "./stop-first.ts";
 import type { Wait } from "./wait.ts";
 
-/** The minimum wait before a failed task is replaced. */
+/** The minimum delay before a failed task is replaced. */
 const REFILL_DELAY_MS = 1_000;
 
 /** Plans the next steps of one slot. */
@@ -54,7 +54,7 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   if (present.length > 1) resolveDuplicates(builder, snapshot, present, (task) => versionFor(snapshot, task));
 }
 
-/** Ends a task on a node that was removed or confirmed dead. */
+/** Stops a task whose node was removed or confirmed dead. Returns true if it did. */
 function endOnDeadNode(builder: PlanBuilder, task: EvaluatedTask): boolean {
   if (!task.isOnDeadNode) return false;
   const node = builder.view.node(task.record.nodeId);
@@ -70,7 +70,10 @@ function endIfDrained(builder: PlanBuilder, task: EvaluatedTask): boolean {
   return true;
 }
 
-/** Ends a task that must never run twice when its lost node must have stopped it by now. Only then a replacement is created. */
+/**
+ * Stops a task that must never run twice once its lost node has certainly stopped it. Only then is a replacement
+ * created. Returns true if it stopped the task.
+ */
 function endOnLostNode(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;
   const { template } = task;
@@ -87,8 +90,8 @@ function endOnLostNode(builder: PlanBuilder, { version }: ServiceSnapshot, task:
 }
 
 /**
- * Whether a task waits for its lost node, and why: its data is there, or it is for this node only. It never starts with an empty volume
- * elsewhere.
+ * Whether a task waits for its lost node instead of being replaced, for example because its data is there or it is
+ * bound to that node. A task never starts elsewhere with an empty volume.
  */
 function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { record, template } = task;
@@ -105,7 +108,7 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   return true;
 }
 
-/** Why a task is not replaced yet, if its service has a failover delay. */
+/** Returns the reason why a task is not replaced yet, if its service has a failover delay. */
 function waitForReturn(view: ClusterView, replaceAfterMs?: number, nodeId?: NodeId): string | undefined {
   if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))
     return undefined;
@@ -124,7 +127,7 @@ function lostUntil(view: ClusterView, nodeId: NodeId, afterMs: number): string {
   return `${view.nodeName(nodeId)} is lost; the task is replaced ${span} after the node's last heartbeat`;
 }
 
-/** Fills an empty slot. After failures it waits longer each time. */
+/** Fills an empty slot, with a growing delay after failures. */
 function refill(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -165,7 +168,10 @@ function whyRefilled(
   return last === undefined ? "its slot is empty" : `replaces the previous task: ${last.record.desiredReason}`;
 }
 
-/** Why a new task must wait for one that is still stopping: both would write to one volume. */
+/**
+ * Returns a wait reason if a new task must not overlap with one that is still terminating, for example because both
+ * would write to one volume.
+ */
 export function reasonToWait(
   view: ClusterView,
   terminating: readonly EvaluatedTask[],
@@ -178,8 +184,8 @@ export function reasonToWait(
 }
 
 /**
- * The version of a new task that no rollout asked for. A slot that the rollout has not reached keeps its version, and a failed version gets
- * no new tasks.
+ * Returns the version for a new task that is not created by a rollout. A slot that the rollout has not reached keeps
+ * its version, and a failed version gets no new tasks.
  */
 function versionFor(snapshot: ServiceSnapshot, before: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
@@ -188,7 +194,7 @@ function versionFor(snapshot: ServiceSnapshot, before: EvaluatedTask | undefined
   const isKept = (version: number | undefined): version is number =>
     version !== undefined && versionOf(version) !== undefined;
   if (taskSet !== undefined) {
-    // a task may have the new version already, from before an earlier change: then it is not an old one
+    // A task may already have the new template from before an earlier change. It then does not count as an old task.
     if (isKept(had) && versionOf(had)?.templateHash !== snapshot.version.templateHash) return had;
     return isKept(rollout.fromVersion) ? rollout.fromVersion : service.version;
   }
@@ -200,11 +206,11 @@ function versionFor(snapshot: ServiceSnapshot, before: EvaluatedTask | undefined
   return phaseOf(rollout) === "updating" && isKept(had) ? had : service.version;
 }
 
-/** The latest tasks of this version that failed in a row. */
+/** Returns the most recent consecutive failed tasks of this version. */
 function recentFailures(ended: readonly EvaluatedTask[], version: number): readonly EvaluatedTask[] {
   const isFailure = ({ record, status }: EvaluatedTask): boolean => {
     if (record.specVersion !== version) return false;
-    // a task that completed too often counts as failed
+    // A task that exited successfully until it had no attempts left counts as failed.
     return status?.state === "failed" || status?.state === "rejected" || status?.state === "complete";
   };
   const before = ended.findLastIndex((task) => !isFailure(task));
@@ -229,15 +235,18 @@ function placeOrHold(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
   else builder.placeWaiting(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
 }
 
-/** Another task of the slot that writes to the same volume and is not stopping yet. A rollout decides about the two. */
+/**
+ * Returns another task of the slot that writes to the same volume and is not terminating yet. The rollout resolves such
+ * a pair.
+ */
 function writerBeside(slot: Slot, task: EvaluatedTask): EvaluatedTask | undefined {
   if (task.template === undefined || !needsStopFirst(task.template)) return undefined;
   return slot.active.find((other) => other !== task && other.record.nodeId !== undefined && !other.isOnLostNode);
 }
 
 /**
- * An older task that a stop-first update has not stopped yet, because the new one had no room. The rollout stops it when there is room. A
- * task that must move anyway does not count.
+ * Returns an outdated task that a stop-first update has not stopped yet because the new task did not fit. The rollout
+ * stops it once there is room. A task that must move anyway does not count.
  */
 function olderBeside(
   view: ClusterView,
@@ -256,7 +265,10 @@ function olderBeside(
   );
 }
 
-/** Starts to move a task that must leave its node, or that a user asked to move. Returns why it cannot move yet, or an empty string. */
+/**
+ * Starts moving a task that must leave its node or that a user asked to move. Returns the reason why it cannot move
+ * yet, or an empty string.
+ */
 function moveAway(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -265,7 +277,7 @@ function moveAway(
   budget: MoveBudget,
 ): string {
   const { view } = builder;
-  // completed work is not repeated elsewhere
+  // A completed task is not run again elsewhere.
   if (task.isCompleted) return "";
   const why = reasonToMove(view, task);
   if (why === undefined) {
@@ -279,7 +291,8 @@ function moveAway(
   const version = versionFor(snapshot, task);
   const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, insteadOf: task });
   if (task.isOnLeavingNode) {
-    // the host waits only briefly: tasks that can run elsewhere move at once, the others stop and start with the host
+    // The host waits only briefly. Tasks that can run elsewhere move immediately; the others stop and start again with
+    // the host.
     if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, why);
     return "";
   }
@@ -299,7 +312,10 @@ function isStopFirst({ versionOf }: ServiceSnapshot, version: number): boolean {
   return template !== undefined && needsStopFirst(template);
 }
 
-/** Creates the replacement of a task. The task keeps running meanwhile, or until its replacement is prepared if only one of them may run. */
+/**
+ * Creates the replacement of a task. The old task keeps running in the meantime or, if the two must not overlap, until
+ * the replacement is prepared.
+ */
 function replace(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -320,12 +336,18 @@ function replace(
   builder.end(task, why);
 }
 
-/** Whether tasks of this version may be prepared: those of others, and of a version that failed, would be ended before they start. */
+/**
+ * Whether tasks of this version may be prepared. Prepared tasks of an outdated or failed version would be stopped
+ * before they start.
+ */
 function isWanted({ rollout, version: wanted, versionOf }: ServiceSnapshot, version: number): boolean {
   return versionOf(version)?.templateHash === wanted.templateHash && !(rollout !== undefined && isHalted(rollout));
 }
 
-/** Starts a requested move, only to the node that the user saw in the plan. If that node cannot take the task any more, it stays. */
+/**
+ * Starts a requested move, only to the node that the user saw in the plan. If that node is no longer eligible, the task
+ * stays.
+ */
 function moveOnRequest(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -337,7 +359,7 @@ function moveOnRequest(
   const { id, nodeId, specVersion } = task.record;
   const move = requestedMove(service, id);
   if (move === undefined || !budget.allows(move) || !task.isHealthy) return;
-  // room may yet come of another move
+  // Another move may still make room.
   if (!builder.view.wouldFit(service, specVersion, { slot, onlyNode: move.nodeId }) || !budget.take(task)) return;
   const why = `rebalanced from ${builder.view.nodeName(nodeId)}`;
   builder.create(snapshot, { slot, version: specVersion, why, replaces: id, targetNode: move.nodeId });

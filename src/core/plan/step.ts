@@ -1,4 +1,5 @@
-// The steps of a plan, as plain data. Each step knows its reason, and converts to record changes without further decisions. Pure.
+// Defines the steps of a plan as plain data, and converts them to record changes, log messages and events. A step
+// carries its reason, and converting it requires no further decisions. Pure.
 
 import { outcomesOf } from "../facts/rollouts.ts";
 import { taskName } from "../facts/tasks.ts";
@@ -12,9 +13,9 @@ import { type State, versionKey } from "../model/world.ts";
 import { notWaiting, type Wait, waitingFor } from "./wait.ts";
 
 export type Step =
-  /** A new task, placed or waiting. `volumes`: those of its own that its replica gets with it. */
+  /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
   | { readonly kind: "create"; readonly task: Task; readonly why: string; readonly volumes?: readonly Volume[] }
-  /** A waiting task gets its node. */
+  /** Assigns a waiting task to a node. */
   | {
       readonly kind: "place";
       readonly taskId: TaskId;
@@ -22,24 +23,26 @@ export type Step =
       readonly address: string;
       readonly hostPorts: readonly HostPort[];
       readonly generic?: HeldIds;
-      /** It is only prepared, until this task has stopped. */
+      /** If set, the task is only prepared until the task with this ID has stopped. */
       readonly preparedFor?: TaskId;
       readonly atMs: number;
     }
-  /** A prepared task may start. `after`: its node starts it by itself once these have ended there. */
+  /**
+   * Allows a prepared task to start. With `after`, its agent starts it once those tasks have exited on the same node.
+   */
   | { readonly kind: "start"; readonly taskId: TaskId; readonly after?: readonly TaskId[] }
-  /** A running task goes over to another version in its container: only limits and reservations differ. */
+  /** Switches a running task to a version that differs only in limits and reservations, keeping its container. */
   | {
       readonly kind: "resize";
       readonly taskId: TaskId;
       readonly version: number;
       readonly resize: NonNullable<Task["resize"]>;
     }
-  /** Why a task waits; an empty reason: it does not wait any more. */
+  /** Sets a task's wait reason. An empty reason means that it no longer waits. */
   | ({ readonly kind: "wait"; readonly taskId: TaskId } & Wait)
-  /** The data of a local volume is on this node from now on. */
+  /** Pins a local volume to this node. */
   | { readonly kind: "pin"; readonly volumeId: VolumeId; readonly nodeId: NodeId }
-  /** First step of a stop: remove the task from the routes. */
+  /** First phase of a stop: removes the task from the routes. */
   | {
       readonly kind: "withdraw";
       readonly taskId: TaskId;
@@ -47,24 +50,27 @@ export type Step =
       readonly atMs: number;
       readonly why: string;
     }
-  /** Second step: the agent shuts it down. */
+  /** Second phase of a stop: has the agent shut the task down. */
   | {
       readonly kind: "stop";
       readonly taskId: TaskId;
       readonly atMs: number;
       readonly why: string;
       readonly isLastServing?: true;
-      /** For tasks that must never run twice: the first generation of assignments without it. */
+      /** Only for a task that must never run twice: the first generation of assignments without it. */
       readonly endsFrom?: number;
     }
-  /** Removes an ended task: its agent removes the container, then the record is deleted. `now`: there is no agent to ask. */
+  /**
+   * Removes an ended task: its agent removes the container, then the record is deleted. With `now`, there is no agent
+   * to wait for and the record is deleted immediately.
+   */
   | { readonly kind: "forget"; readonly taskId: TaskId; readonly now: boolean }
   | { readonly kind: "rollout"; readonly rollout: Rollout; readonly atMs: number; readonly why: string }
-  /** More slots of a rollout are done. */
+  /** Saves the number of slots that a rollout has finished. */
   | { readonly kind: "progress"; readonly rollout: Rollout }
-  /** New load-balancing weights, 0–100. */
+  /** Sets the load-balancing weight of tasks, from 0 to 100. */
   | { readonly kind: "weigh"; readonly taskIds: readonly TaskId[]; readonly weight: number }
-  /** A failed change goes back to an earlier version. */
+  /** Rolls a failed update back to an earlier version. */
   | {
       readonly kind: "rollback";
       readonly service: Service;
@@ -73,32 +79,35 @@ export type Step =
       readonly why: string;
     }
   | { readonly kind: "stable"; readonly service: Service; readonly version: number }
-  /** The moves of a rebalance that are still pending. */
+  /** Saves the moves of a rebalance that are still pending. */
   | { readonly kind: "moved"; readonly service: Service; readonly moves: readonly Move[]; readonly why: string }
-  /** Deletes the last records of a removed service. */
+  /** Deletes the remaining records of a removed service. */
   | {
       readonly kind: "clear";
       readonly serviceId: string;
       readonly versions: readonly string[];
       readonly runs: readonly string[];
     }
-  /** The new stored state of a job. */
+  /** Saves the state of a job. */
   | { readonly kind: "job"; readonly job: JobState }
-  /** A run begins or ends. */
+  /** Saves a job run that starts or ends. */
   | { readonly kind: "run"; readonly run: JobRun; readonly why: string }
   | { readonly kind: "forgetRun"; readonly run: JobRun }
-  /** Addresses of ended tasks: routes do not contain them from this generation on. */
+  /**
+   * Quarantines addresses that the routes omit from this generation on: those of the ended tasks in `taskIds`, and
+   * those of deleted tasks in `pendingAddresses`.
+   */
   | {
       readonly kind: "release";
       readonly taskIds: readonly TaskId[];
       readonly noted: readonly string[];
       readonly generation: number;
     }
-  /** Addresses that no node routes to any more: they can be reused. */
+  /** Frees addresses that no node routes to any more, so that they can be reused. */
   | { readonly kind: "free"; readonly addresses: readonly string[] }
-  /** Deletes contents of configs that no kept version mounts. */
+  /** Deletes config contents that no stored version mounts. */
   | { readonly kind: "dropConfigs"; readonly ids: readonly string[] }
-  /** Deletes values that secrets had and no kept version uses. */
+  /** Deletes old secret values that no stored version uses. */
   | { readonly kind: "dropSecrets"; readonly ids: readonly string[] };
 
 /** Converts a step to record changes. */
@@ -170,7 +179,7 @@ function create({ task, volumes = [] }: Extract<Step, { kind: "create" }>): read
 type Edit = Extract<Step, { kind: "place" | "start" | "wait" | "withdraw" | "stop" | "resize" }>;
 type Release = Extract<Step, { kind: "release" }>;
 
-/** The service with its earlier version. Requests to pause or promote the failed change do not apply to it. */
+/** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
 function rolledBack({ service, toVersion, atMs, why }: Extract<Step, { kind: "rollback" }>): Service {
   const { asked: _asked, ...rest } = service;
   return {
@@ -189,7 +198,7 @@ function deleteAll(kind: RecordKind, ids: readonly string[]): readonly Change[] 
   return ids.map((id) => ({ op: "delete", kind, id }) as Change);
 }
 
-/** The change of one task's record. */
+/** Returns the function that applies a step to a task's record. */
 function editOf(step: Edit): (task: Task) => Task {
   switch (step.kind) {
     case "place": {
@@ -342,7 +351,7 @@ const TASK_EVENTS = {
   wait: "task.waiting",
 } as const;
 
-/** The event for a step; undefined for small steps, which are only logged. */
+/** Returns the event for a step, or undefined for minor steps, which are only logged. */
 export function eventOf(step: Step, state: State): EventDraft | undefined {
   switch (step.kind) {
     case "create":

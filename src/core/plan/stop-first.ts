@@ -1,4 +1,4 @@
-// Which tasks can never run beside the task that they replace. Pure.
+// Decides whether a task must never run at the same time as the task that it replaces. Pure.
 
 import type { TaskTemplate } from "../model/service-spec.ts";
 

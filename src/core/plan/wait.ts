@@ -1,16 +1,16 @@
-// Why a task waits, and how its record says it. Pure.
+// Defines the reason why a task waits, and sets or clears it in the task's record. Pure.
 
 import type { Task } from "../model/records.ts";
 
-/** `waitsFor`: what must come before the task, if that is not a node with room. */
+/** `waitsFor` is set if the task waits for another task or a service rather than for a node with room. */
 export type Wait = { readonly reason: string; readonly waitsFor?: NonNullable<Task["waitsFor"]> };
 
-/** The fields of a task that waits. */
+/** Returns the record fields of a waiting task. */
 export function waitingFor({ reason, waitsFor }: Wait): Pick<Task, "waiting" | "waitsFor"> {
   return { waiting: reason, ...(waitsFor === undefined ? {} : { waitsFor }) };
 }
 
-/** The task without those fields. */
+/** Returns the task without its wait fields. */
 export function notWaiting({ waiting: _reason, waitsFor: _what, ...task }: Task): Task {
   return task;
 }

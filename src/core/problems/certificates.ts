@@ -1,4 +1,5 @@
-// The problems of a certificate. davit renews those that it obtained itself, so only a user's own certificate can expire unnoticed. Pure.
+// Finds the problems of a certificate. davit renews the certificates that it obtained, so only user-supplied
+// certificates are checked for expiry. Pure.
 
 import type { CertificateView } from "../../contract/ingress.ts";
 import type { ClusterProblem } from "../../contract/status.ts";

@@ -1,10 +1,10 @@
-// The problem of a controller that keeps failing. Pure.
+// Reports a controller that keeps failing as a problem. Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { problemOf, subjectOf } from "./problem.ts";
 
-/** Controllers retry by themselves, so one or two failures need nobody's attention. */
+/** Controllers retry automatically, so one or two failures are not reported. */
 const MIN_FAILURES = 3;
 
 export function controllerProblems({ name, lastRun, failures }: ControllerStatus): readonly ClusterProblem[] {

@@ -1,5 +1,5 @@
-// Works out the problems of the cluster, for `davit status` and the dashboard. It reads the views that the API shows, so that a problem never
-// contradicts a list. Pure.
+// Finds the problems of the cluster for `davit status` and the dashboard. It works on the same views that the API
+// returns, so that a problem never contradicts them. Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { JobView } from "../../contract/jobs.ts";

@@ -1,4 +1,4 @@
-// The problems of a node. Pure.
+// Finds the problems of a node. Pure.
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
@@ -6,7 +6,7 @@ import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const LOW_DISK_FRACTION = 0.05;
 
-/** A node that is down has only that problem, because everything else that it reported may be out of date. */
+/** A node that is down gets only that problem, because its other reported data may be stale. */
 export function nodeProblems(node: NodeView): readonly ClusterProblem[] {
   const down = refusalProblem(node) ?? downProblem(node);
   return (down === undefined ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node)] : [down])

@@ -1,4 +1,4 @@
-// The order of problems, which the coordinator and the dashboard share. Pure.
+// Defines the sort order of problems, which the coordinator and the dashboard share. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 

@@ -11,7 +11,7 @@ export function subjectOf(kind: Subject["kind"], { id, name, stack }: Omit<Subje
   return { kind, id, name, ...(stack === undefined ? {} : { stack }) };
 }
 
-/** `variant` tells problems apart where one subject can have several of a kind. */
+/** `variant` distinguishes several problems of the same kind on one subject. */
 export function problemOf(subject: Subject, details: ProblemDetails, variant?: string): ClusterProblem {
   const id = [details.kind, subject.id, ...(variant === undefined ? [] : [variant])].join(":");
   return { id, subject, ...details };

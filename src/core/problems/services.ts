@@ -1,4 +1,4 @@
-// The problems of a service or a job. Pure.
+// Finds the problems of a service or a job. Pure.
 
 import type { JobView } from "../../contract/jobs.ts";
 import type { ServiceView } from "../../contract/services.ts";
@@ -7,7 +7,7 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import { problemOf, subjectOf } from "./problem.ts";
 
-/** A service has at most one problem. Its ID stays while a failing task goes from one cause to the next. */
+/** A service has at most one problem. Its ID stays the same when the cause of the failure changes. */
 export function serviceProblems(service: ServiceView): readonly ClusterProblem[] {
   if (service.problem === undefined) return [];
   const { cause, reason, hint, taskId, missingLabel } = service.problem;
@@ -35,7 +35,7 @@ function summaryOf({ healthy, desired }: ServiceView): string {
 
 export function jobProblems(job: JobView, tasks: readonly TaskView[]): readonly ClusterProblem[] {
   const { name, lastRun, active } = job;
-  // A run whose task cannot start may wait for ever and never fail.
+  // A run whose task cannot start may wait forever without failing.
   const blocked = active.length === 0 ? undefined : tasks.find(isBlocked);
   if (blocked !== undefined) {
     const { id: taskId, state, reason } = blocked;

@@ -1,4 +1,4 @@
-// The problems of a volume: data on a removed node, and moves, second copies and backups that fail. Pure.
+// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs and backups. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
@@ -25,7 +25,7 @@ function removedNodeProblem({ name, removedNodes: nodes = [] }: VolumeView): Pro
   };
 }
 
-/** A transfer without a source node puts uploaded data in place. */
+/** A transfer without a source node is an import of uploaded data. */
 function moveProblem({ name, transfer }: VolumeView): ProblemDetails | undefined {
   if (transfer?.message === undefined) return undefined;
   const { from, to, message } = transfer;

@@ -1,5 +1,6 @@
-// The HTTP requests that the coordinator sends to agents. The client and the agent's server both take their types from here, so a mismatch does
-// not compile. Agents of earlier releases serve the same requests: add endpoints and optional fields, and change nothing that exists.
+// Defines the HTTP requests that the coordinator sends to agents. The client and the agent's server share these types,
+// so a mismatch does not compile. Agents of earlier releases serve the same requests, so only add endpoints and
+// optional fields, and never change existing ones.
 
 import type { PeerMeasurement } from "../mesh/judge-peer.ts";
 import type { NodeIngressFigures } from "../model/ingress-figures.ts";
@@ -51,7 +52,7 @@ type Messages = {
   };
   accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
-  /** Only people read the state, so it has no fixed fields. */
+  /** The state is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
   ingressFigures: { request: object; json: NodeIngressFigures };
@@ -77,7 +78,10 @@ export type AgentRequest<Name extends AgentEndpoint> = Readonly<Messages[Name]["
 export type AgentResponse<Name extends EndpointWith<"json">> = Messages[Name]["json"];
 export type AgentLine<Name extends EndpointWith<"lines">> = Messages[Name]["lines"];
 
-/** The query as the agent reads it: only the endpoint's parameters exist, and their values are not checked yet. */
+/**
+ * The query as the agent reads it. Only the endpoint's own parameters are available, and their values are not validated
+ * yet.
+ */
 export type QueryReader<Name extends AgentEndpoint> = {
   readonly get: (name: AgentRequest<Name> extends { query: infer Query } ? keyof Query : never) => string | null;
 };

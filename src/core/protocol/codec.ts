@@ -1,4 +1,5 @@
-// Frames to bytes and back: JSON texts ended by a newline, with a limit on the length of a line. Pure but for its own buffer.
+// Encodes and decodes control frames as newline-delimited JSON, with a limit on the line length. Pure except for its
+// own buffer and caches.
 
 import { DavitError } from "../model/errors.ts";
 import type { Routes } from "../model/routes.ts";
@@ -8,18 +9,18 @@ type RoutesSection = Routes["sections"][string];
 
 const encoder = new TextEncoder();
 
-/** Routes as they were encoded: the same frames go to every node. */
+/** Caches encoded routes frames, because the same frames are sent to every node. */
 const encodedRoutes = new WeakMap<RoutesFrame, Uint8Array>();
-/** Nodes that hold different routes lack many of the same sections. */
+/** Caches encoded sections, because nodes with different routes often need the same sections. */
 const encodedSections = new WeakMap<RoutesSection, Uint8Array>();
 
-/** One frame as it goes over the wire. */
+/** Encodes one frame for the wire. */
 export function encodeFrame(frame: Frame): Uint8Array {
   if (frame.type === "routes") return once(encodedRoutes, frame, encodeRoutes);
   return encoder.encode(`${JSON.stringify(frame)}\n`);
 }
 
-/** A section of routes as it goes over the wire, made once. */
+/** Encodes a routes section for the wire, and caches the result. */
 export function encodeSection(section: RoutesSection): Uint8Array {
   return once(encodedSections, section, (one) => encoder.encode(JSON.stringify(one)));
 }
@@ -36,7 +37,7 @@ function once<Thing extends object>(
   return bytes;
 }
 
-/** The same JSON as any other frame's, with its sections put in as they were encoded before. */
+/** Produces the same JSON as for any other frame, but reuses the cached encodings of its sections. */
 function encodeRoutes({ delta: { put, ...delta }, ...frame }: RoutesFrame): Uint8Array {
   const parts: Uint8Array[] = [];
   for (const [key, section] of Object.entries(put)) {
@@ -56,7 +57,10 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-/** Collects bytes and gives whole frames. Throws `too_large` or `invalid_input`; the stream must then be closed. */
+/**
+ * Buffers bytes and returns complete frames. Throws `too_large` or `invalid_input`, after which the stream must be
+ * closed.
+ */
 export class FrameDecoder {
   #pending: Uint8Array[] = [];
   #pendingBytes = 0;

@@ -1,16 +1,16 @@
-// Frames of a command running in a container: 1 byte type, 4 bytes big-endian length, payload. The same over the agent's stream, where
-// they follow each other, and over a websocket, one per message. Pure but for its own buffer.
+// Encodes and decodes the frames of an exec session: 1 byte type, 4 bytes big-endian length, then the payload. The
+// agent's stream carries them back to back, and a WebSocket carries one per message. Pure except for its own buffer.
 
 import { DavitError } from "../model/errors.ts";
 
 export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, error: 5 } as const;
 const HEADER_BYTES = 5;
-/** Output comes in pieces of 64 KiB at most; a larger frame is no frame. */
+/** Output arrives in chunks of at most 64 KiB, so a frame above this limit is invalid. */
 const MAX_PAYLOAD_BYTES = 1024 * 1024;
 
 export type ExecFrame = { readonly type: number; readonly payload: Uint8Array };
 
-/** One frame as it goes over the wire. */
+/** Encodes one frame for the wire. */
 export function encodeExecFrame(type: number, payload: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(HEADER_BYTES + payload.length);
   bytes[0] = type;
@@ -19,7 +19,7 @@ export function encodeExecFrame(type: number, payload: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Collects bytes and gives whole frames. Throws `too_large`; the stream must then be closed. */
+/** Buffers bytes and returns complete frames. Throws `too_large`, after which the stream must be closed. */
 export class ExecFrameDecoder {
   #pending: Uint8Array = new Uint8Array();
 

@@ -1,6 +1,6 @@
-// The control stream between coordinator and agent: one JSON text per line, typed and versioned. Opening:
-//   agent → challenge   coordinator → open   agent → welcome | refuse   then both ways until one closes.
-// Pure: types and what they mean. The codec is in codec.ts.
+// Defines the frames of the control stream between coordinator and agent, which carries one JSON text per line (see
+// codec.ts). In the handshake, the agent sends `challenge`, the coordinator sends `open`, and the agent replies with
+// `welcome` or `refuse`. Frames then flow both ways until one side closes.
 
 import type { ServiceId } from "../model/ids.ts";
 import type { EpochChain } from "../model/lease.ts";
@@ -11,51 +11,72 @@ import type { WorkDelta, WorkPosition } from "../model/work.ts";
 import type { Measured } from "../model/world.ts";
 
 /**
- * What this build knows. It grows with each thing that older agents would misread (unknown-to-agent.ts). An agent tells its own in
- * `NodeStatus.protocol`.
+ * The protocol version of this build. It increases with each feature that older agents would misread (see
+ * `unsupportedFeature`). An agent reports its own version in `NodeStatus.protocol`.
  */
 export const PROTOCOL_VERSION = 4;
-/** The form of the opening: both sides refuse another one. It changes only if no session with older versions is possible any more. */
+/**
+ * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
+ * impossible.
+ */
 export const OPENING_VERSION = 1;
-/** The largest line that either side accepts: a full work document of a few hundred tasks. */
+/** The longest line that either side accepts. It fits the full assignments of a few hundred tasks. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
-/** The largest section of assignments or routes that is sent. The rest of a frame is for its other fields. */
+/**
+ * The largest section of assignments or routes that is sent. The rest of the frame is reserved for its other fields.
+ */
 export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
-/** A part of a node's assignments. The agent writes all of them to its disk for each part, so parts are not small. */
+/**
+ * The size of one part of a node's assignments. Parts are large, because the agent rewrites all assignments to disk for
+ * each part.
+ */
 export const WORK_PART_BYTES = 1024 * 1024;
-/** With more assignments than this unconfirmed, the next ones wait: half of what may wait on the stream. */
+/** Further assignments wait while more than this many bytes are unconfirmed. Half of MAX_QUEUED_BYTES. */
 export const UNCONFIRMED_WORK_BYTES = 32 * 1024;
-/** Characters of one part of a config, a multiple of four: half of what may wait, so that heartbeats and grants pass between the parts. */
+/**
+ * The number of Base64 characters in one part of a config, a multiple of four. Half of MAX_QUEUED_BYTES, so that
+ * heartbeats and lease renewals fit between the parts.
+ */
 export const CONFIG_PART_CHARS = 32 * 1024;
-/** A part of the routes: with heartbeats and grants beside it, it stays well below what may wait. */
+/**
+ * The size of one part of a routes update. Together with heartbeats and lease renewals, it stays well below
+ * MAX_QUEUED_BYTES.
+ */
 export const ROUTES_PART_BYTES = 24 * 1024;
-/** Characters of one part of a `HeldReport`: nothing else travels on that stream. */
+/**
+ * The number of characters in one part of an agent's stored-state report. Parts can be large, because that stream
+ * carries nothing else.
+ */
 export const HELD_PART_CHARS = 1024 * 1024;
-/** What may wait to be written on a control stream before the session is closed as stuck. */
+/** If more bytes than this wait to be written to a control stream, the session is closed as stuck. */
 export const MAX_QUEUED_BYTES = 64 * 1024;
 
 /**
- * First frame, from the agent. `nonce` must come back inside the coordinator's token. `knownKeys`: ids of the issuer's keys that the
- * agent trusts now, so that a node that was away during a rotation is opened with a key that it knows.
+ * The first frame, sent by the agent. The coordinator's token must contain `nonce`. `knownKeys` lists the IDs of the
+ * signing keys that the agent trusts, so that a node that missed a key rotation gets a token that it can verify.
  */
 export type Challenge = {
   readonly type: "challenge";
-  /** OPENING_VERSION. */
+  /** The sender's HANDSHAKE_VERSION. */
   readonly protocol: number;
   readonly agentVersion: string;
   readonly nodeId: string;
   readonly nonce: string;
   readonly knownKeys?: readonly string[];
-  /** It answers `askHeld`. Absent from agents of before. */
+  /** Set if the agent supports `askHeld`. Older agents omit it. */
   readonly tellsHeld?: true;
 };
 
 /**
- * Instead of `open`, from a coordinator that starts from a backup: what does the node have? Nothing changes there. `token`: JWT with aud = node id,
- * scope agent:held, claim challenge. `offset`: where the next part begins.
+ * Requests the node's stored state without changing it. A coordinator that is being restored from a backup sends this
+ * instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and the claim challenge. `offset` is the
+ * start of the next part.
  */
 export type AskHeld = { readonly type: "askHeld"; readonly token: string; readonly offset: number };
-/** A part of a `HeldReport` as JSON; `length`: characters of the whole text. */
+/**
+ * One part of the agent's stored-state report, which is JSON text. `length` is the number of characters in the whole
+ * text.
+ */
 export type HeldPart = {
   readonly type: "held";
   readonly offset: number;
@@ -63,32 +84,38 @@ export type HeldPart = {
   readonly data: string;
 };
 
-/** From the coordinator. `token`: JWT with aud = node id, scope agent:work, claims epoch, epochNonce, challenge. */
+/**
+ * The coordinator's reply to `challenge`. `token` is a JWT with aud = node ID, scope agent:work, and the claims epoch,
+ * epochNonce and challenge.
+ */
 export type Open = {
   readonly type: "open";
-  /** OPENING_VERSION. */
+  /** The sender's HANDSHAKE_VERSION. */
   readonly protocol: number;
   readonly token: string;
   readonly chain: EpochChain;
-  /** To be signed by the agent's key in `welcome`. */
+  /** The agent must sign this nonce in `welcome`. */
   readonly nonce: string;
-  /** Issuer's public keys (JWK texts) that are valid from now on: rotation travels here. */
+  /** The public signing keys (JWK texts) that are valid from now on. This is how agents receive rotated keys. */
   readonly issuerKeys: readonly string[];
 };
 
 export type Welcome = {
   readonly type: "welcome";
-  /** JWT signed by the agent's own key: iss = node id, aud = "coordinator", claim challenge = Open.nonce. */
+  /**
+   * A JWT signed with the agent's own key: iss = node ID, aud = "coordinator", claim challenge = the nonce from `open`.
+   * The next two fields give the version and section hashes of the agent's stored assignments.
+   */
   readonly token: string;
   readonly held?: WorkPosition;
   readonly heldHashes: Readonly<Record<string, string>>;
-  /** The same of its routes; absent before it has any. */
+  /** The version and section hashes of the agent's stored routes. Absent if it has none. */
   readonly routes?: { readonly held: WorkPosition; readonly hashes: Readonly<Record<string, string>> };
   readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> & {
-    /** Conditions that an agent has not checked since its start: the coordinator keeps what it knows of them. */
+    /** Conditions that the agent has not checked since it started. The coordinator keeps their stored values. */
     readonly uncheckedConditions?: readonly ConditionName[];
   };
-  /** Every task that the agent knows of: a full scan, so that no earlier event is needed. */
+  /** The status of every task on the agent. The list is complete, so no earlier report is needed. */
   readonly tasks: readonly TaskStatus[];
 };
 
@@ -98,7 +125,10 @@ export type Refuse = {
   readonly message: string;
 };
 
-/** The agent notes its boot-time clock when it sends this; only a grant of this number renews the lease. */
+/**
+ * A heartbeat. The agent records its boot-clock time when sending it, and only a `grant` with the same `seq` renews the
+ * lease.
+ */
 export type Heartbeat = { readonly type: "beat"; readonly seq: number };
 export type Grant = {
   readonly type: "grant";
@@ -108,22 +138,24 @@ export type Grant = {
   readonly leaseMs: number;
   readonly issuerTimeMs: number;
   /**
-   * The newest work that was sent by then; absent before any was. Leases of tasks are renewed only by agents that hold it: they know of each
-   * task whether it is still theirs to run.
+   * The version of the newest assignments sent so far, if any. An agent renews task leases only if it has this version,
+   * because only then can it be sure which tasks are still assigned to it.
    */
   readonly work?: WorkPosition;
 };
 
 export type WorkFrame = { readonly type: "work"; readonly delta: WorkDelta };
 /**
- * One part of a change of the routes, with at most ROUTES_PART_BYTES unless one section is larger. `more`: others follow, one for each
- * `moreRoutes`; the agent takes them over together. The next change is sent once this one was received.
+ * One part of a routes update, at most ROUTES_PART_BYTES unless a single section is larger. With `more`, further parts
+ * follow, one for each `moreRoutes` request, and the agent applies them together. The next update is sent once this one
+ * was received.
  */
 export type RoutesFrame = { readonly type: "routes"; readonly delta: RoutesDelta; readonly more?: true };
 export type MoreRoutes = { readonly type: "moreRoutes" };
 /**
- * Received is durable on the node's disk; applied means that the engine was made to match once, or the task says why not. Of routes:
- * mesh, rules, names and ingress are in force; absent until they were once.
+ * Reports the agent's progress. `received` means that the version is stored on the node's disk. `applied` means that
+ * the agent has reconciled the engine with it once, or a task's status gives the reason why not. For routes, `applied`
+ * means that mesh, firewall rules, DNS and ingress are active. It is absent until that has happened once.
  */
 export type Applied = {
   readonly type: "applied";
@@ -131,33 +163,45 @@ export type Applied = {
   readonly applied: WorkPosition;
   readonly routes?: { readonly received: WorkPosition; readonly applied?: WorkPosition };
 };
-/** The delta's base is not what the agent holds: send everything. `of` absent: of the work. */
+/**
+ * Requests a full resend, because a delta's base differs from the agent's stored version. Without `of`, it refers to
+ * the assignments.
+ */
 export type Resync = { readonly type: "resync"; readonly of?: "routes" };
 
 export type Observe = {
   readonly type: "observe";
   readonly tasks: readonly TaskStatus[];
-  /** Tasks that the agent removed entirely. */ readonly gone: readonly string[];
+  /** The IDs of the tasks that the agent has removed completely. */ readonly gone: readonly string[];
 };
 export type NodeFacts = { readonly type: "node"; readonly node: Welcome["node"] };
 /**
- * Services that may fall asleep: those that connections wait for on this node, at once and every second for as long as they wait, and those
- * that are called here, every few seconds.
+ * Reports traffic to services that can scale to zero. `waiting` lists the services for which connections are waiting on
+ * this node. It is sent immediately and then every second. `active` lists the services that receive connections here,
+ * and is sent every few seconds.
  */
 export type Called = {
   readonly type: "called";
   readonly waiting: readonly ServiceId[];
   readonly active: readonly ServiceId[];
 };
-/** The agent's host shuts down. It waits for `moving`, but not for long. */
+/** Announces that the agent's host is shutting down. The agent then waits a limited time for `moving` frames. */
 export type LeavingFrame = { readonly type: "leaving" };
-/** To a node that said so: how many of its tasks are still on their way elsewhere. The host goes down when none is. */
+/**
+ * The reply to `leaving`: the number of the node's tasks that are still moving to other nodes. The host shuts down when
+ * it reaches 0.
+ */
 export type MovingFrame = { readonly type: "moving"; readonly tasks: number };
 export type MeasuredFrame = { readonly type: "measured"; readonly measured: Measured };
 
-/** The agent lacks a config that its work mounts: the part from `offset` on, please. */
+/**
+ * Requests the part of a config that starts at `offset`. The agent sends this if its assignments mount a config that it
+ * lacks.
+ */
 export type WantConfig = { readonly type: "wantConfig"; readonly config: string; readonly offset: number };
-/** A part of a config's base64 text, from `offset` on; `length`: characters of the whole text. */
+/**
+ * The part of a config's Base64 text that starts at `offset`. `length` is the number of characters in the whole text.
+ */
 export type ConfigPart = {
   readonly type: "config";
   readonly config: string;
@@ -165,10 +209,10 @@ export type ConfigPart = {
   readonly length: number;
   readonly data: string;
 };
-/** The node has no right to this config, or it is no more. */
+/** The node may not read this config, or the config no longer exists. */
 export type NoConfig = { readonly type: "noConfig"; readonly config: string };
 
-/** An orderly end: the coordinator stops; nothing is wrong. */
+/** Announces a graceful close, for example because the coordinator is stopping. */
 export type Bye = { readonly type: "bye"; readonly message: string };
 
 export type AgentFrame =

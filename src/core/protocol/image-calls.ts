@@ -1,18 +1,18 @@
-// How stored images reach a node. The coordinator offers one to the agent, which says what it has, and sends the rest. Without the coordinator
-// an agent asks its peers. Data only.
+// Defines the messages that deliver stored images to a node. The coordinator offers an image, the agent replies which
+// layers it has, and the coordinator sends the rest. Without the coordinator, an agent fetches images from its peers.
 
-/** The lowest PROTOCOL_VERSION whose agents take stored images. */
+/** The lowest PROTOCOL_VERSION whose agents support stored images. */
 export const STORED_IMAGES = 4;
 
-/** `layers`: their digests, the lowest first; absent if the coordinator does not have the image. */
+/** `layers` are the layer digests, base layer first. Absent if the coordinator does not have the image. */
 export type ImageOffer = { readonly reference: string; readonly layers?: readonly string[] };
-/** `knownLayers`: how many of the lowest layers the engine has. */
+/** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
 export type OfferAnswer = { readonly hasImage: boolean; readonly knownLayers: number };
 
-/** All other stored images are to be removed from the node. */
+/** The stored images that the node must keep. It removes all others. */
 export type KeptImages = { readonly references: readonly string[] };
-/** False while a container or task still has one of the others. */
+/** `isDone` is false while a container or task still uses an image that should be removed. */
 export type KeptAnswer = { readonly isDone: boolean };
 
-/** TCP port on the mesh address of each node that has stored images. */
+/** The TCP port on which a node serves stored images to its peers, on its mesh address. */
 export const PEER_IMAGE_PORT = 7_376;

@@ -1,21 +1,25 @@
-// What agents say to each other about their own tasks, one JSON text per line. Opening: the listener sends `challenge`, the speaker
-// `speak`, the listener `heard`; then the speaker sends `ready`, each of which is answered with `heard`. Limits on all of it. Pure.
+// Defines the frames and limits with which agents report the readiness of their own tasks to each other, one JSON text
+// per line. In the handshake, the receiver sends `challenge`, the publisher authenticates with `speak`, and the
+// receiver acknowledges with `heard`. The publisher then sends `ready` frames, each acknowledged with `heard`. Pure.
 
 /** TCP port on each node's mesh address. */
 export const PEER_PORT = 7_375;
-/** The largest line: a list of the most tasks that are listened to. */
+/** The longest accepted line. It fits a list of MAX_PEER_TASKS task IDs. */
 export const MAX_PEER_FRAME_BYTES = 256 * 1024;
 export const MAX_PEER_TASKS = 4_096;
-/** Longer no token of an agent is. */
+/** No valid agent token is longer. */
 export const MAX_PEER_TOKEN_CHARS = 4_096;
-/** The scope of a speaker's token. */
+/** The scope of a publisher's token. */
 export const PEER_SCOPE = "peer:ready";
 
-/** `nonce` must come back inside the speaker's token. */
+/** The publisher's token must contain `nonce`. */
 export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string };
-/** `token`: JWT signed by the speaker's own key: iss = its node id, aud = the listener's, scope PEER_SCOPE, claim challenge. */
+/**
+ * `token` is a JWT signed with the publisher's own key: iss = its node ID, aud = the receiver's node ID, scope
+ * PEER_SCOPE, claim challenge.
+ */
 export type PeerSpeak = { readonly type: "speak"; readonly token: string };
-/** Ids of all of the speaker's tasks that are ready; every other one of its is not. */
+/** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */
 export type PeerReady = { readonly type: "ready"; readonly tasks: readonly string[] };
 export type PeerHeard = { readonly type: "heard" };
 
@@ -23,7 +27,10 @@ export type PeerFrame = PeerChallenge | PeerSpeak | PeerReady | PeerHeard;
 
 const TASK_ID = /^[0-9a-z]{25}$/;
 
-/** The tasks of a `ready` frame as it came over the wire; undefined when it is none, or too much. */
+/**
+ * Parses the task IDs of a received `ready` frame. Returns undefined if the frame is of another type, invalid or too
+ * large.
+ */
 export function readyTasks(frame: { readonly type: string }): ReadonlySet<string> | undefined {
   if (frame.type !== "ready") return undefined;
   const { tasks } = frame as { readonly tasks?: unknown };
@@ -31,7 +38,7 @@ export function readyTasks(frame: { readonly type: string }): ReadonlySet<string
   return tasks.every((id): id is string => typeof id === "string" && TASK_ID.test(id)) ? new Set(tasks) : undefined;
 }
 
-/** The text of one field of a frame; undefined when there is none, or too much. */
+/** Returns a text field of a frame, or undefined if it is missing or too long. */
 export function textIn(frame: object, field: "nonce" | "token"): string | undefined {
   const text = (frame as Readonly<Record<string, unknown>>)[field];
   return typeof text === "string" && text.length <= MAX_PEER_TOKEN_CHARS ? text : undefined;

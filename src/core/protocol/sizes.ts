@@ -1,14 +1,14 @@
-// The size of values as they are sent to nodes, and the words for a value that is too large. Pure.
+// Measures the size of values as they are sent to nodes, and formats sizes for error messages. Pure.
 
 const encoder = new TextEncoder();
 const MIB = 1024 * 1024;
 
-/** The size of a value as JSON in UTF-8. */
+/** Returns the size of a value as UTF-8 JSON. */
 export function jsonBytes(value: object): number {
   return encoder.encode(JSON.stringify(value)).length;
 }
 
-/** "8.6 MiB". It rounds up, so that a size above a limit never reads like the limit. */
+/** Formats a size like "8.6 MiB". Rounds up, so that a size above a limit never looks equal to the limit. */
 export function describeSize(bytes: number): string {
   return `${Math.ceil((bytes / MIB) * 10) / 10} MiB`;
 }

@@ -1,5 +1,5 @@
-// What tasks can ask for that agents of earlier versions would misread. Such a task goes only to nodes whose agents know it, so that a
-// cluster works while it is upgraded node by node. Pure.
+// Lists the task features that older agents would misread. A task that uses one is placed only on nodes whose agents
+// support it, so that a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/words.ts";
 import { isFunction } from "../model/function.ts";
@@ -8,24 +8,24 @@ import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
 import { STORED_IMAGES } from "./image-calls.ts";
 
-/** The lowest PROTOCOL_VERSION whose agents know it, and what it is, for users. */
+/** A feature's name for users, and the lowest PROTOCOL_VERSION whose agents support it. */
 type Need = { readonly protocol: number; readonly what: string };
 
-/** Folders that travel with a stack, and volumes that begin with one. */
+/** Folders that are uploaded with a stack, and volumes that are initialised from one. */
 export const FOLDERS = 2;
 
 const SECRETS = 2;
 
 export const FUNCTIONS = 4;
 
-/** Tasks that are prepared and not started yet. An older agent would start them beside the tasks that they replace. */
+/** Tasks that are prepared but not started yet. An older agent would start them next to the tasks that they replace. */
 export const PREPARATION = 3;
 
-/** One function for each thing that a template can ask for and that not every agent knows. */
+/** One detector for each template feature that not every agent supports. */
 const NEEDS: readonly ((template: TaskTemplate) => Need | undefined)[] = [
   ({ container }) => (isFunction(container) ? { protocol: FUNCTIONS, what: "functions" } : undefined),
   ({ health: { probe } }) => {
-    // data of a newer davit may have kinds that this one does not know either
+    // Data from a newer davit may contain probe kinds that this version does not support either.
     const protocol = probeSince(probe.kind) ?? Infinity;
     return protocol === 1 ? undefined : { protocol, what: `${probe.kind} health checks` };
   },
@@ -42,12 +42,18 @@ const NEEDS: readonly ((template: TaskTemplate) => Need | undefined)[] = [
     isClusterImage(container.image) ? { protocol: STORED_IMAGES, what: "images without a registry" } : undefined,
 ];
 
-/** The lowest PROTOCOL_VERSION whose agents know a kind of health check; undefined for one that only a newer davit has. */
+/**
+ * Returns the lowest PROTOCOL_VERSION whose agents support a kind of health check, or undefined if only a newer davit
+ * has that kind.
+ */
 export function probeSince(kind: string): number | undefined {
   return Object.hasOwn(PROBES, kind) ? PROBES[kind as ProbeKind].since : undefined;
 }
 
-/** What an agent of this protocol would misread in a template, in words; undefined if it knows all. */
+/**
+ * Returns the name of a feature in the template that agents of this protocol version do not support, or undefined if
+ * they support all.
+ */
 export function unknownToAgent(protocol: number, template: TaskTemplate): string | undefined {
   for (const need of NEEDS) {
     const found = need(template);

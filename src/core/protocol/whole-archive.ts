@@ -1,14 +1,18 @@
-// Checks a tar archive while it passes by. GNU tar unpacks an archive that is cut off between two files, or has no files at all, without an
-// error. So the headers are followed here up to the two blocks of zeros that end an archive. Pure but for its own buffer.
+// Validates a tar archive while it is streamed. GNU tar reports no error for an archive that is truncated between two
+// files, or that is empty. So this file follows the headers up to the two zero blocks that end an archive. Pure except
+// for its own buffer.
 
 import { DavitError } from "../model/errors.ts";
 
 const BLOCK_BYTES = 512;
-/** Long names, ACLs and extended attributes are read into memory. Real ones have some kilobytes. */
+/** Long names, ACLs and extended attributes are read into memory. Real ones are a few kilobytes. */
 const MAX_METADATA_BYTES = 16 * 1024 * 1024;
-/** Types of entries that describe the next entry or the archive: pax headers, long names and link targets, and the label. */
+/**
+ * The entry types that describe the next entry or the archive: pax headers, long names, long link targets and the
+ * label.
+ */
 const METADATA_TYPES = "xXgLKV";
-/** Offsets of the flag "another block of the sparse map follows" in GNU's own format. */
+/** Offsets of the flag "another block of the sparse map follows" in the GNU format. */
 const SPARSE_FLAG = { inHeader: 482, inMap: 504 };
 
 const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; readonly wayOut: string }[] = [
@@ -19,15 +23,16 @@ const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; r
 ];
 
 export type ArchiveContents = {
-  /** Entries other than folders. */
+  /** The number of entries that are not folders. */
   readonly files: number;
-  /** The folder that holds all entries, as `tar -c FOLDER` writes it. */
+  /** The top-level folder that contains all entries, as `tar -c FOLDER` writes it. */
   readonly leadingFolder?: string;
 };
 
 /**
- * Passes an archive on as it comes. Throws `invalid_input` if it is no tar archive, damaged or cut off. `what` reads "import shop_data".
- * `onEnd` is called before the end of the archive is passed on, and may throw to refuse it.
+ * Passes an archive through unchanged. Throws `invalid_input` if it is not a tar archive, or is corrupt or truncated.
+ * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
+ * on, and may throw to reject the archive.
  */
 export async function* wholeArchive(
   what: string,
@@ -60,16 +65,21 @@ export async function* wholeArchive(
   });
 }
 
-/** Asks for the next bytes of the archive. Those that are kept are the result of the `yield`. */
+/**
+ * A parser that yields how many bytes it needs next. If `isKept` is set, it receives them as the result of the `yield`.
+ */
 type Reader<Result> = Generator<{ readonly bytes: number; readonly isKept: boolean }, Result, Buffer>;
 const NEXT_BLOCK = { bytes: BLOCK_BYTES, isKept: true };
 
-/** What metadata entries say about the next entry. */
+/** The values that metadata entries override for the next entry. */
 type Overrides = { readonly path?: string; readonly size?: number };
 
 function* readEntries(what: string): Reader<ArchiveContents> {
   let files = 0;
-  /** The first part of each entry's path; "" for entries directly in the archive. Two are enough to know that they differ. */
+  /**
+   * The first segment of each entry's path, or "" for top-level files. Two different values are enough to rule out a
+   * common folder.
+   */
   const folders = new Set<string>();
   let overrides: Overrides = {};
   let header = yield NEXT_BLOCK;
@@ -94,7 +104,7 @@ function* readEntries(what: string): Reader<ArchiveContents> {
     overrides = {};
     let hasMap = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
     while (hasMap) hasMap = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
-    // hard links and folders have no data, whatever size their header gives
+    // Hard links and folders have no data, whatever size their header states.
     if (type !== "1" && type !== "5") yield { bytes, isKept: false };
   }
   if (!isZeros(yield NEXT_BLOCK)) throw damaged(what);
@@ -105,7 +115,7 @@ function* readEntries(what: string): Reader<ArchiveContents> {
 function overridesOf(type: string, data: Buffer): Overrides {
   if (type === "L") return { path: textOf(data) };
   if (type !== "x" && type !== "X") return {};
-  // each record is "LENGTH key=value\n"
+  // Each record has the form "LENGTH key=value\n".
   const records = new Map<string, string>();
   for (let at = 0; at < data.length;) {
     const length = Number.parseInt(data.toString("latin1", at, at + 20), 10);
@@ -130,13 +140,13 @@ function textOf(field: Buffer): string {
   return field.toString("utf8", 0, end === -1 ? field.length : end);
 }
 
-/** Octal digits, or a binary number for sizes of 8 GiB and more. */
+/** Parses octal digits, or a binary number for sizes of 8 GiB and more. */
 function numberOf(field: Buffer): number {
   if (field[0] === 0x80) return field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0);
   return Number(`0o0${textOf(field).trim()}`);
 }
 
-/** The checksum counts its own field as spaces. Some old programs add the bytes as signed numbers. */
+/** The checksum treats its own field as spaces. Some old programs sum the bytes as signed numbers. */
 function hasChecksum(header: Buffer): boolean {
   let [unsigned, signed] = [0, 0];
   for (let at = 0; at < BLOCK_BYTES; at++) {
@@ -167,10 +177,13 @@ function damaged(what: string): DavitError {
   });
 }
 
-/** GNU tar ends an archive with two blocks of zeros, and fills its last record of 20 blocks. */
+/** GNU tar ends an archive with two zero blocks, and pads its last record to 20 blocks. */
 const END_BYTES = 22 * BLOCK_BYTES + 1;
 
-/** Holds the end of an archive back until its writer has succeeded. tar also ends an archive properly after a read error. */
+/**
+ * Withholds the end of an archive until its producer has succeeded, because tar writes a valid end even after a read
+ * error.
+ */
 export async function* withEndOnSuccess(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
   let held: Uint8Array = new Uint8Array();
   for await (const piece of pieces) {

@@ -1,5 +1,5 @@
-// Takes over tasks of one service that the backup does not know: with the version that they run, as many replicas as there are, and their volumes. A
-// service that is not in the backup is made anew from what its nodes have. Pure.
+// Adopts the running tasks of one service that are missing from the backup, with their version, replica count and
+// volumes. A service that is not in the backup is recreated from the assignments on its nodes. Pure.
 
 import { madeFor } from "../facts/jobs.ts";
 import { hasAddress, serviceAddresses } from "../commands/service-address.ts";
@@ -22,7 +22,7 @@ import type { FoundTask } from "./reports.ts";
 const REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
-  /** Tasks that the backup does not know, or knows with another template. */
+  /** Tasks that are missing from the backup, or have another template there. */
   readonly newer: readonly FoundTask[];
   readonly all: readonly FoundTask[];
 };
@@ -48,7 +48,7 @@ export function adoptService(
   draft.note(describe(before, next, newer));
 }
 
-/** Undefined if there is no address left for it. */
+/** Builds the record of a service that is not in the backup. Returns undefined if it has no tasks. */
 function newService(
   draft: AdoptionDraft,
   id: ServiceId,
@@ -90,7 +90,10 @@ function modeOf(all: readonly FoundTask[]): ServiceMode {
     : { kind: "replicated", replicas: slots };
 }
 
-/** The kept version with the template of these tasks; if there is none, one that is made from what they are. */
+/**
+ * Returns the stored version that has the template of these tasks. If there is none, creates one from their
+ * assignments.
+ */
 function versionOf(
   draft: AdoptionDraft,
   { id, mode, version }: Service,
@@ -123,7 +126,7 @@ function versionOf(
     version: number,
     spec,
     hash: specHashes(spec, draft.context.hash).hash,
-    // that of the file which the service was deployed from: the same file replaces no task
+    // Keeps the hash of the originally deployed template, so that deploying the same file again replaces no task.
     templateHash: work.templateHash,
     createdAtMs: draft.context.nowMs,
     stable: true,
@@ -167,7 +170,7 @@ function mountedVolumes({ container }: TaskWork): readonly string[] {
   return [...new Set(container.mounts.flatMap((mount) => (mount.kind === "volume" ? [mount.volume] : [])))];
 }
 
-/** One run for all tasks of the job that are under way. */
+/** Creates one run for all running tasks of a job. */
 function adoptRun(
   draft: AdoptionDraft,
   service: Service,
@@ -203,7 +206,7 @@ function adoptRun(
   return run;
 }
 
-/** The service with the newest version that its tasks run, and with as many replicas as there are. */
+/** Returns the service with the newest version that its tasks run and enough replicas for all of them. */
 function withNewest(
   draft: AdoptionDraft,
   before: Service,
@@ -227,7 +230,7 @@ function withNewest(
       force: service.force,
       startedAtMs: nowMs,
       failedTaskIds: [],
-      // half of an update is no reason to replace the other half now
+      // A half-finished update stays paused: a restore is no reason to replace the other half.
       ...(isMixed
         ? { state: "paused", paused: { from: "updating", atMs: nowMs, byHand: true } }
         : { state: "completed", convergedAtMs: nowMs, completedAtMs: nowMs }),

@@ -1,4 +1,5 @@
-// Where the data of volumes is, as tasks that run show: a volume may have been made or moved after the backup. Nothing may start on old data. Pure.
+// Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
+// moved since the backup. No task may start on stale data. Also adopts networks that are missing from the backup. Pure.
 
 import { putPin } from "../commands/node-data.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -10,7 +11,7 @@ import type { AdoptionDraft } from "./draft.ts";
 import { declaredFor } from "./found-container.ts";
 import type { FoundTask } from "./reports.ts";
 
-/** `tasks`: all tasks of the service that run. */
+/** `tasks` are all running tasks of the service. */
 export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: readonly FoundTask[]): void {
   const users = new Map<string, { readonly work: VolumeWork; readonly slot: number; readonly nodeIds: Set<NodeId> }>();
   for (const { node, work } of tasks)
@@ -30,7 +31,7 @@ function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
   return [...draft.state.volume.values()].find((volume) => volume.name === name);
 }
 
-/** One that only the replica of this slot has comes with the declared one. */
+/** Creates a volume record. For a per-replica volume, it also creates the declared volume if that is missing. */
 function newVolume(draft: AdoptionDraft, service: Service, work: VolumeWork, slot: number): Volume {
   const { name, driver, driverOpts, labels, external } = work;
   const { stack } = service;
@@ -55,7 +56,9 @@ function newVolume(draft: AdoptionDraft, service: Service, work: VolumeWork, slo
   return record;
 }
 
-/** `users`: nodes with tasks that use it now. `isEverywhere`: each node has its own data. */
+/**
+ * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. `isPerNode` means that each node has its own data.
+ */
 function pin(draft: AdoptionDraft, volume: Volume, users: ReadonlySet<NodeId>, isEverywhere: boolean): void {
   const known = draft.state.volumePin.get(volume.id);
   const before = known?.nodeIds ?? [];
@@ -67,7 +70,7 @@ function pin(draft: AdoptionDraft, volume: Volume, users: ReadonlySet<NodeId>, i
   draft.change(putPin({ ...known, id: volume.id, nodeIds, madeOn, old }));
 }
 
-/** Networks that a service is a member of, and that the backup does not know. */
+/** Creates the networks of a service that are missing from the backup. */
 export function adoptNetworks(draft: AdoptionDraft, work: TaskWork, routes: readonly RoutesSection[]): void {
   const service = routes.find((section) => section.kind === "service" && section.serviceId === work.serviceId);
   if (service?.kind !== "service") return;

@@ -1,5 +1,6 @@
-// Brings the state of a backup in line with what the nodes run, which may be newer. What runs goes on: tasks that the backup does not know are taken over
-// with their service. Tasks that their nodes do not have any more are forgotten, so the planner fills their slots. Pure.
+// Reconciles the state from a backup with the tasks that the nodes run, which may be newer. Running tasks keep running:
+// those missing from the backup are adopted with their service. Tasks that their nodes no longer have are deleted, so
+// the planner refills their slots. Pure.
 
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
@@ -12,11 +13,11 @@ import { agreedRoutes, type FoundTask, foundTasks, type Reports } from "./report
 
 export type Adoption = {
   readonly changes: readonly Change[];
-  /** What becomes of what, in sentences for the user; empty if the nodes run what the backup says. */
+  /** Messages that explain the changes to the user. Empty if the nodes match the backup. */
   readonly notes: readonly string[];
 };
 
-/** `reports`: of the nodes that answered. What is on the others stays as the backup has it. */
+/** `reports` come from the nodes that responded. The records for other nodes stay as in the backup. */
 export function adopt(before: State, reports: Reports, context: AdoptionContext): Adoption {
   const draft = new AdoptionDraft(before, context);
   const routes = agreedRoutes(reports);
@@ -42,7 +43,10 @@ function templateHashOf(state: State, { serviceId, specVersion }: Task): string 
   return state.serviceVersion.get(versionKey(serviceId, specVersion))?.templateHash;
 }
 
-/** Tasks of the backup that have ended since: their nodes do not run them any more, or another task has their slot. */
+/**
+ * Returns the tasks in the backup that have ended since: their nodes no longer run them, or another task has their
+ * slot.
+ */
 function goneTasks(state: State, reports: Reports, found: readonly FoundTask[]): readonly Task[] {
   const running = new Set<string>(found.map(({ work }) => work.taskId));
   const held = new Set<string>([...reports.values()].flatMap(({ tasks }) => tasks.map(({ taskId }) => taskId)));
@@ -54,7 +58,7 @@ function goneTasks(state: State, reports: Reports, found: readonly FoundTask[]):
   });
 }
 
-/** Runs of jobs whose tasks have ended since. Nobody knows how, so they do not run again. */
+/** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */
 function cancelRuns(draft: AdoptionDraft, before: State, gone: readonly Task[]): void {
   const { nowMs } = draft.context;
   for (const run of before.run.values()) {
@@ -65,7 +69,9 @@ function cancelRuns(draft: AdoptionDraft, before: State, gone: readonly Task[]):
   }
 }
 
-/** Names the services of which tasks start again, because a user may have removed or scaled them after the backup. */
+/**
+ * Reports the services whose tasks will start again, because a user may have removed or scaled them after the backup.
+ */
 function noteEmptySlots(draft: AdoptionDraft, gone: readonly Task[]): void {
   const { state } = draft;
   const slotOf = ({ serviceId, slot, onlyNode }: Task): string => `${serviceId}/${slot}/${onlyNode ?? ""}`;
@@ -87,7 +93,7 @@ function noteEmptySlots(draft: AdoptionDraft, gone: readonly Task[]): void {
   }
 }
 
-/** Nodes that joined or were removed after the backup was made. */
+/** Reports the nodes that joined or were removed after the backup was made. */
 function noteNodes(draft: AdoptionDraft, routes: readonly RoutesSection[]): void {
   const nodes = routes.flatMap((section): readonly MeshNode[] => (section.kind === "mesh" ? section.nodes : []));
   if (nodes.length === 0) return;

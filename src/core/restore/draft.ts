@@ -1,4 +1,5 @@
-// Collects the changes that bring the state of a backup in line with what the nodes run. Later decisions see earlier changes. Pure.
+// Collects the changes that reconcile the state from a backup with the tasks that the nodes run. Each change is applied
+// to a working copy immediately, so later decisions see it. Pure.
 
 import type { IdSource } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
@@ -11,11 +12,11 @@ export type AdoptionContext = {
 };
 
 export class AdoptionDraft {
-  /** With all changes so far. */
+  /** The state with all changes so far applied. */
   readonly state: MutableState;
   readonly context: AdoptionContext;
   readonly changes: Change[] = [];
-  /** What becomes of what, in sentences for the user. */
+  /** Messages that explain the changes to the user. */
   readonly notes: string[] = [];
 
   constructor(before: State, context: AdoptionContext) {

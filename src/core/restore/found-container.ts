@@ -1,18 +1,22 @@
-// Gets back what a service's file says about its containers from what its tasks were told. Each task has its own values in the place of
-// placeholders such as {{.Task.Slot}}, and may have a volume of its own. The next task in another slot must not get those of this one. Pure.
+// Reconstructs a service's original container specification from the assignments of its tasks. In an assignment,
+// placeholders such as {{.Task.Slot}} and per-replica volume names are already resolved. They must be restored, or a
+// new task in another slot would get this task's values. Pure.
 
 import { mountedName } from "../facts/replica-volumes.ts";
 import type { ContainerSpec, Mount, VolumeMount } from "../model/service-spec.ts";
 import type { TaskWork } from "../model/work.ts";
 import { fillTemplate, type TemplateValues } from "../work/templates.ts";
 
-/** A task, and what stood for its placeholders. */
+/** A task's assignment and the values of its placeholders. */
 export type ToldTask = { readonly work: TaskWork; readonly values: TemplateValues };
 
-/** The ones that differ between tasks, the most telling first. */
+/** The placeholders whose values differ between tasks, the most specific first. */
 const PLACEHOLDERS = ["Task.ID", "Task.Name", "Node.Hostname", "Node.ID", "Task.Slot"].map((name) => `{{.${name}}}`);
 
-/** `tasks`: of one version, at least one. `base`: the container of another version of the service. */
+/**
+ * `tasks` are one or more tasks of the same version. `base` is the container specification of another version of the
+ * service.
+ */
 export function writtenContainer(tasks: readonly [ToldTask, ...ToldTask[]], base?: ContainerSpec): ContainerSpec {
   const { container } = tasks[0].work;
   const { env, hostname, mounts } = container;
@@ -28,7 +32,7 @@ export function writtenContainer(tasks: readonly [ToldTask, ...ToldTask[]], base
   };
 }
 
-/** The first text that gives every task what it was told. */
+/** Returns the first candidate template that expands to each task's actual value. */
 function writtenText(
   tasks: readonly [ToldTask, ...ToldTask[]],
   read: (container: ContainerSpec) => string | undefined,
@@ -62,7 +66,10 @@ function writtenVolume(mount: VolumeMount, slot: number, base: ContainerSpec | u
   return declared === undefined ? mount : { ...mount, volume: declared, perReplica: true };
 }
 
-/** The declared volume of one that only this replica has; undefined if the name is not of that kind. */
+/**
+ * Returns the name of the declared volume for a per-replica volume of this slot, or undefined if the name does not have
+ * that form.
+ */
 export function declaredFor(volume: string, slot: number): string | undefined {
   const end = `.${slot}`;
   return slot > 0 && volume.endsWith(end) ? volume.slice(0, -end.length) : undefined;

@@ -1,5 +1,6 @@
-// The specification of a service version that only nodes know. They have what its containers need, but not how it is placed and updated. So its
-// tasks stay on the nodes where they were found, until the service is deployed again: then its template is the same, and no task is replaced. Pure.
+// Reconstructs the specification of a service version that exists only on the nodes. Their assignments describe the
+// containers, but not the placement and update rules. So the tasks are constrained to their current nodes until the
+// service is deployed again. That deployment has the same template hash and replaces no task. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { PublishedPort } from "../model/published-port.ts";
@@ -10,18 +11,21 @@ import { DEFAULT_UPDATE } from "../model/update-policy.ts";
 import type { TaskWork } from "../model/work.ts";
 import { type ToldTask, writtenContainer } from "./found-container.ts";
 
-/** How work tells a task which generic resources it has; see withResources in core/work/work-of.ts. */
+/**
+ * Matches the environment variables that pass a task's generic resources to its container. They are added when the
+ * task's assignment is built.
+ */
 const RESOURCE_VARIABLE = /^DOCKER_RESOURCE_/;
-/** A job that nobody knows the settings of runs until it ends, and no further run starts. */
+/** Settings for a job whose real settings are unknown: the current run finishes, and no further run starts. */
 const FOUND_JOB = { after: [], overlap: "forbid", startingDeadlineMs: 3_600_000, timeoutMs: 0, keptRuns: 5 } as const;
 
 export type FoundVersion = {
-  /** Tasks that run it. */
+  /** The tasks that run this version. */
   readonly tasks: readonly [ToldTask, ...ToldTask[]];
   readonly mode: ServiceMode;
-  /** Where its tasks run. */
+  /** The nodes on which those tasks run. */
   readonly nodeIds: readonly NodeId[];
-  /** The service as the backup has it, if it does. */
+  /** The service's specification in the backup, if it has one. */
   readonly base: ServiceSpec | undefined;
   readonly routes: ServiceRoutes | undefined;
   readonly ingress: IngressRoutes | undefined;
@@ -68,14 +72,14 @@ function foundTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersion): Ta
   };
 }
 
-/** The container as it was asked for: what work adds for generic resources is added again. */
+/** Removes the environment variables for generic resources, because they are added again to each new assignment. */
 function withoutResources({ resources }: TaskWork, container: ContainerSpec): ContainerSpec {
   if (Object.keys(resources.reservations.generic).length === 0) return container;
   const env = Object.fromEntries(Object.entries(container.env).filter(([name]) => !RESOURCE_VARIABLE.test(name)));
   return { ...container, env };
 }
 
-/** Which generic resources a task has, as its container was told: their IDs, where its node knows any. */
+/** Reads the IDs of a task's generic resources from its container's environment. Resources without IDs are left out. */
 export function heldIdsOf({ container, resources }: TaskWork): HeldIds {
   const held = Object.entries(resources.reservations.generic).flatMap(([kind, amount]) => {
     const told = container.env[`DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`];

@@ -1,4 +1,4 @@
-// Whether the data in a directory may be replaced by that of a backup without being told so. Pure.
+// Decides whether a restore may overwrite the data in a directory without `--force`. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { EpochChain } from "../model/lease.ts";
@@ -8,7 +8,10 @@ export type Judged = { readonly state: State; readonly chain: EpochChain; readon
 
 const REPLACE = "to replace it, use --force: davit keeps the old files beside the new ones";
 
-/** Undefined if nobody could miss the present data: it is that of an empty cluster, or older than the backup. */
+/**
+ * Returns the error that refuses the restore, or undefined if nothing would be lost: the existing data is an empty
+ * cluster, or the same cluster and not newer than the backup.
+ */
 export function refusalToReplace(dataDir: string, present: Judged, backup: Judged): DavitError | undefined {
   if (isEmptyCluster(present.state)) return undefined;
   const [ownId] = present.state.cluster.keys();

@@ -1,5 +1,6 @@
-// What the nodes tell a coordinator that starts from a backup, taken together. A node is believed about its own tasks. What concerns other nodes counts
-// only if most nodes say the same, so that one broken or hostile node cannot change services elsewhere. Pure.
+// Combines the reports that nodes send to a coordinator that starts from a backup. A node is trusted about its own
+// tasks. Information about other nodes counts only if a majority agrees, so that one broken or hostile node cannot
+// change services elsewhere. Pure.
 
 import type { HeldReport } from "../model/held-report.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -8,13 +9,13 @@ import type { RoutesSection } from "../model/routes.ts";
 import type { TaskWork } from "../model/work.ts";
 import type { State } from "../model/world.ts";
 
-/** Reports of the nodes that answered. */
+/** The reports of the nodes that responded. */
 export type Reports = ReadonlyMap<NodeId, HeldReport>;
 
-/** A task that a node runs. */
+/** A task that a node reported as assigned to it. */
 export type FoundTask = { readonly node: Node; readonly work: TaskWork; readonly status: TaskStatus | undefined };
 
-/** Every task that a node is to run. A container that was only prepared is none yet. */
+/** Returns every task that a node is assigned to run. Tasks that are only prepared are left out. */
 export function foundTasks({ node: nodes }: State, reports: Reports): readonly FoundTask[] {
   return [...reports].flatMap(([id, { tasks, statuses }]) => {
     const node = nodes.get(id);
@@ -26,7 +27,7 @@ export function foundTasks({ node: nodes }: State, reports: Reports): readonly F
   });
 }
 
-/** Sections of the routes that more than half of the nodes have. */
+/** Returns the routes sections that are identical on more than half of the reporting nodes. */
 export function agreedRoutes(reports: Reports): readonly RoutesSection[] {
   const counted = new Map<string, { readonly section: RoutesSection; count: number }>();
   for (const { routes } of reports.values())

@@ -1,4 +1,5 @@
-// The sections of the routes for nodes and networks. Pure.
+// Builds the sections of the routes (the network configuration sent to nodes) that describe the node mesh and the
+// networks. Pure.
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
@@ -7,12 +8,12 @@ import type { State } from "../model/world.ts";
 
 export const MESH_SECTION = "mesh";
 
-/** The key of a network's section. */
+/** Returns the key of a network's section. */
 export function networkSection(name: string): string {
   return `network/${name}`;
 }
 
-/** The settings of the mesh between nodes; undefined before there is a cluster. */
+/** Returns the settings of the mesh between nodes, or undefined if there is no cluster yet. */
 export function meshRoutes(state: State): MeshRoutes | undefined {
   const [cluster] = state.cluster.values();
   if (cluster === undefined) return undefined;
@@ -28,7 +29,7 @@ export function meshRoutes(state: State): MeshRoutes | undefined {
   };
 }
 
-/** The section about one node; undefined before there is a cluster. */
+/** Returns one node's entry in the mesh section, or undefined if there is no cluster yet. */
 export function meshRoutesOf(state: State, node: Node): MeshNode | undefined {
   const [cluster] = state.cluster.values();
   return cluster === undefined ? undefined : meshNode(state, cluster, parseCidr(cluster.addressPool), node);

@@ -1,4 +1,5 @@
-// The sections of the routes for the ingress proxy: routes to services, certificates, and challenges of certificate authorities. Pure.
+// Builds the sections of the routes (the network configuration sent to nodes) for the ingress proxy: ingress routes of
+// services, certificates and ACME challenges. Pure.
 
 import type { ServiceId } from "../model/ids.ts";
 import type { Certificate } from "../model/certificate.ts";
@@ -8,17 +9,23 @@ import { type State, versionKey } from "../model/world.ts";
 
 export const CHALLENGE_SECTION = "challenge";
 
-/** The key of a service's routes. */
+/** Returns the key of a service's ingress section. */
 export function ingressSection(serviceId: string): string {
   return `ingress/${serviceId}`;
 }
 
-/** The key of a certificate. The section contains a private key, so nodes do not save it with the routes. */
+/**
+ * Returns the key of a certificate's section. The section contains a private key, so nodes do not save it with the
+ * other routes.
+ */
 export function certificateSection(name: string): string {
   return `secret/certificate/${name}`;
 }
 
-/** Undefined for a service without routes. A removed service has none either, because another one may use its host names at once. */
+/**
+ * Returns a service's ingress section, or undefined if it has no ingress routes. A removed service has none, because
+ * another service may take over its host names immediately.
+ */
 export function ingressRoutes(state: State, serviceId: ServiceId): IngressRoutes | undefined {
   const service = state.service.get(serviceId);
   const spec =
@@ -28,7 +35,9 @@ export function ingressRoutes(state: State, serviceId: ServiceId): IngressRoutes
   return { kind: "ingress", serviceId, name, maintenance, routes: spec.ingress.map(withKnownPages) };
 }
 
-/** Undefined until there is a certificate. `unseal` decrypts what the store keeps encrypted. */
+/**
+ * Returns a certificate's section, or undefined if it has not been issued yet. `unseal` decrypts the stored PEM data.
+ */
 export function certificateRoutes(
   { id, hosts, sealedPem }: Certificate,
   unseal: (sealed: string) => string,
@@ -36,7 +45,7 @@ export function certificateRoutes(
   return sealedPem === undefined ? undefined : { kind: "certificate", name: id, hosts, pem: unseal(sealedPem) };
 }
 
-/** Undefined without a challenge. */
+/** Returns the section with pending ACME challenges, or undefined if there are none. */
 export function challengeRoutes(certificates: Iterable<Certificate>): ChallengeRoutes | undefined {
   const answers = [...certificates].flatMap(({ challenges = [] }) => challenges);
   if (answers.length === 0) return undefined;

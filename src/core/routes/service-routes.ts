@@ -1,5 +1,6 @@
-// Creates a service's section of the routes: names, address, networks, endpoints. A removed service stays listed until its last task has
-// ended. Those tasks stay in their networks but get no connections. Pure.
+// Builds a service's section of the routes (the network configuration sent to nodes): names, address, networks and
+// endpoints. A removed service stays listed until its last task has ended. Its tasks stay in their networks but get no
+// connections. Pure.
 
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
@@ -17,12 +18,15 @@ import { isListed, standingsOf } from "./standing.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 
-/** The key of a service's section. */
+/** Returns the key of a service's section. */
 export function serviceSection(serviceId: string): string {
   return `service/${serviceId}`;
 }
 
-/** `tasks`: all tasks of the service. Undefined if the service does not exist or does not use the nodes' bridge networks. */
+/**
+ * Returns a service's section, or undefined if the service does not exist or does not use the nodes' bridge networks.
+ * `tasks` are all tasks of the service.
+ */
 export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterable<Task>): ServiceRoutes | undefined {
   const service = state.service.get(serviceId);
   const listed = [...tasks].filter((task) => isListed(state, task)).sort(bySlot);
@@ -50,7 +54,7 @@ export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterabl
   };
 }
 
-/** The current version, then other versions that still have tasks. */
+/** Returns the current version, followed by the other versions that still have tasks. */
 function versionsOf(
   state: State,
   serviceId: ServiceId,
@@ -62,7 +66,10 @@ function versionsOf(
   return [...numbers].flatMap((version) => state.serviceVersion.get(versionKey(serviceId, version)) ?? []);
 }
 
-/** The networks of all versions that still have tasks: an old task must keep its networks during a rollout. */
+/**
+ * Merges the networks of all versions that still have tasks, because an old task must keep its networks during a
+ * rollout.
+ */
 function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttachment[] {
   const aliases = new Map<string, Set<string>>();
   for (const { spec } of versions)
@@ -74,8 +81,9 @@ function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttach
 }
 
 /**
- * The host name resolves to the service too, as in Docker's networks. Names with a dot are left out: they are mostly public names, and
- * callers expect the public address.
+ * Returns the service's additional DNS names. As in Docker's networks, the container's host name resolves to the
+ * service too. Host names with a dot are left out, because they are usually public names and callers expect the public
+ * address.
  */
 function moreNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, "names"> {
   const { hostname = "" } = template.container;
@@ -84,7 +92,7 @@ function moreNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, "names
   return names.length === 0 ? {} : { names };
 }
 
-/** Container ports by name. If a name is used twice for a protocol, the first one counts. */
+/** Returns the named container ports. If a name is used twice for a protocol, the first one wins. */
 function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
   const named = new Map<string, ServiceRoutes["namedPorts"][number]>();
   for (const { target, protocol, names } of ports)
@@ -95,7 +103,7 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
   return [...named.values()];
 }
 
-/** A caller that does not exist is left out until it is created. */
+/** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. */
 function rulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
   const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
   return policy.flatMap(({ from, ports }) => {

@@ -1,4 +1,5 @@
-// Decides which tasks are endpoints, and which of them get new connections, from committed records only. Pure.
+// Decides which tasks are endpoints of their service, and the state of each: "in" (gets new connections), "waiting"
+// (not ready) or "out" (draining). It uses committed records only. Pure.
 
 import { isOver } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -13,7 +14,7 @@ export function isNodeLost(state: State, nodeId: NodeId): boolean {
   return state.nodeStatus.get(nodeId)?.unseenSinceMs !== undefined;
 }
 
-/** Whether routes must contain the task: it has an address, its node was not removed, and its container may exist. */
+/** Whether the routes must list the task: it has an address, its node was not removed, and its container may exist. */
 export function isListed(
   state: State,
   task: Task,
@@ -23,8 +24,9 @@ export function isListed(
 }
 
 /**
- * The state of each endpoint of a service. If none is ready, those stay in use that were ready at their node's last report: the node may
- * only be disconnected while its containers work. Nodes leave out endpoints that they find dead themselves.
+ * Returns the state of each endpoint of a service. If none is ready, the endpoints that were ready at their node's last
+ * report stay in use, because the node may only be disconnected while its containers work. Nodes skip endpoints that
+ * they detect as dead.
  */
 export function standingsOf(state: State, tasks: readonly Task[], isJob: boolean): readonly Standing[] {
   const standings = tasks.map((task) => standingOf(state, task, isJob));
@@ -35,7 +37,7 @@ export function standingsOf(state: State, tasks: readonly Task[], isJob: boolean
   });
 }
 
-/** Tasks of jobs are members of their networks but get no connections. */
+/** Returns the state of one endpoint. Tasks of jobs are members of their networks but get no connections. */
 function standingOf(state: State, task: Task, isJob: boolean): Standing {
   const isStopping = task.desired !== "running" && task.isLastServing !== true;
   if (isJob || isStopping || task.withdrawal !== undefined) return "out";
@@ -43,7 +45,7 @@ function standingOf(state: State, task: Task, isJob: boolean): Standing {
   return wasReady(state, task) ? "in" : "waiting";
 }
 
-/** According to the last report of its agent. */
+/** Whether the task was ready according to its agent's last report. */
 function wasReady(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   return status?.state === "running" && status.healthy === true;

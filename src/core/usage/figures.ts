@@ -1,4 +1,5 @@
-// Turns two readings of counters into rates, and adds figures up. What is unknown stays absent, and never becomes zero. Pure.
+// Computes usage metrics as rates from two counter readings, and sums metrics. An unknown value stays absent and never
+// becomes zero. Pure.
 
 import type { Figures } from "../../contract/usage.ts";
 import type { Counters } from "../model/usage-counters.ts";
@@ -14,7 +15,9 @@ const COUNTER_OF = {
 
 export const FIGURE_NAMES = Object.keys(COUNTER_OF) as readonly (keyof Figures)[];
 
-/** A counter that fell was reset at an unknown time, so it has no rate. */
+/**
+ * Computes the metrics between two readings. A counter that decreased was reset at an unknown time, so it has no rate.
+ */
 export function figuresBetween(before: Counters | undefined, after: Counters, spanMs: number): Figures {
   return figuresBy((name) => {
     const [from, to] = [before?.[COUNTER_OF[name]], after[COUNTER_OF[name]]];
@@ -30,7 +33,7 @@ export function totalOf(all: readonly Figures[]): Figures {
   });
 }
 
-/** Whole bytes, and four decimals of the others: more digits would only make answers longer. */
+/** Rounds byte values to integers and other values to four decimals. More digits would only make responses longer. */
 export function rounded(name: keyof Figures, value: number): number {
   return name.includes("Bytes") ? Math.round(value) : Math.round(value * 10_000) / 10_000;
 }

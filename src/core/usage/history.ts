@@ -1,16 +1,16 @@
-// The past usage of the cluster, its nodes and its services, in a fixed space for each: every minute of the last two hours, and means of five minutes
-// for a day. Time comes in from outside.
+// Stores the usage history of the cluster, its nodes and its services in fixed-size series: one value per minute for
+// two hours, and five-minute means for a day. The caller passes in the time.
 
 import type { Figures, UsageHistoryView, UsageView } from "../../contract/usage.ts";
 import { FIGURE_NAMES, rounded, totalOf } from "./figures.ts";
 
 export const MINUTE_MS = 60_000;
-/** The key of the sum over all nodes. Those of nodes and services are their IDs. */
+/** The series key for the sum over all nodes. Nodes and services use their IDs as keys. */
 export const WHOLE_CLUSTER = "cluster";
-/** With 9,792 bytes for each, all of them stay under 10 MB. Further services have no history. */
+/** At 9,792 bytes per series, this limit keeps the history under 10 MB. Further services get no history. */
 export const MAX_SERIES = 1_000;
 
-/** A part of a figure's values: `steps` of them from `offset` on, the newest last. */
+/** One resolution of a metric's history: `steps` values starting at `offset`, newest last. */
 type Tier = { readonly minutes: number; readonly steps: number; readonly offset: number };
 const FINE: Tier = { minutes: 1, steps: 120, offset: 0 };
 const COARSE: Tier = { minutes: 5, steps: 288, offset: FINE.steps };
@@ -18,9 +18,9 @@ const FIGURE_LENGTH = FINE.steps + COARSE.steps;
 export const SERIES_LENGTH = FIGURE_LENGTH * FIGURE_NAMES.length;
 
 export type History = {
-  /** The newest minute of all series, counted from 1970. */
+  /** The newest minute of all series, counted from the Unix epoch. */
   minute: number;
-  /** NaN where nothing was measured. */
+  /** The values by series key. NaN means that nothing was measured. */
   readonly series: Map<string, Float32Array>;
 };
 
@@ -28,7 +28,10 @@ export function emptyHistory(): History {
   return { minute: 0, series: new Map() };
 }
 
-/** Stores the usage of one minute. `exists`: whether a node or service is still there; the past of others is dropped. */
+/**
+ * Stores the usage of one minute. `exists` reports whether a node or service still exists; the history of removed ones
+ * is dropped.
+ */
 export function record(history: History, minute: number, usage: UsageView, exists: (id: string) => boolean): void {
   const { series } = history;
   for (const [key, values] of series) {
@@ -36,7 +39,7 @@ export function record(history: History, minute: number, usage: UsageView, exist
     else series.delete(key);
   }
   history.minute = minute;
-  // requests from the services, the rest from the nodes
+  // Request metrics are summed over the services, all other metrics over the nodes.
   const total = usage.nodes.length === 0 ? {} : { ...totalOf(usage.services), ...totalOf(usage.nodes) };
   for (const figures of [{ id: WHOLE_CLUSTER, ...total }, ...usage.nodes, ...usage.services]) {
     if (!series.has(figures.id) && series.size < MAX_SERIES) series.set(figures.id, emptySeries());
@@ -45,7 +48,9 @@ export function record(history: History, minute: number, usage: UsageView, exist
   }
 }
 
-/** The last `seconds` up to and including `minute`, in the smallest steps that reach back so far. */
+/**
+ * Returns the last `seconds` of a series up to and including `minute`, at the finest resolution that covers that range.
+ */
 export function historyView(
   history: History,
   key: string,
@@ -77,7 +82,10 @@ function put(values: Float32Array, minute: number, figures: Figures): void {
   }
 }
 
-/** Makes another minute the newest. After a clock was set back, what now lies in the future is dropped. */
+/**
+ * Shifts a series so that minute `to` is the newest. If the clock was set back, values that now lie in the future are
+ * dropped.
+ */
 function move(values: Float32Array, from: number, to: number): void {
   for (const tier of [FINE, COARSE]) {
     const by = stepOf(to, tier) - stepOf(from, tier);

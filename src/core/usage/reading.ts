@@ -1,4 +1,5 @@
-// Checks an agent's answer, so that a faulty node spoils neither the figures of the others nor the text of the metrics. Pure.
+// Validates an agent's usage reading, so that a faulty node cannot corrupt the metrics of other nodes or the metrics
+// output. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -10,7 +11,7 @@ const RESOURCES = ["cpuSeconds", "memoryBytes", "receivedBytes", "sentBytes"] as
 /** The kernel's counters have 64 bits. */
 const MAX_AMOUNT = 2 ** 64;
 
-/** Leaves out counters that are not numbers. Throws `unavailable` if the answer is no reading at all. */
+/** Drops counters that are not valid numbers. Throws `unavailable` if the response is not a reading at all. */
 export function checkedReading(answer: unknown): UsageReading {
   const { bootId, bootMs, node, tasks, services } = fieldsOf(answer);
   if (typeof bootId !== "string" || !isAmount(bootMs))
@@ -31,7 +32,7 @@ export function checkedReading(answer: unknown): UsageReading {
   };
 }
 
-/** A node can only report its own tasks. */
+/** Returns the tasks in a reading that are assigned to this node. A node may report only its own tasks. */
 export function tasksIn(
   state: State,
   nodeId: NodeId,

@@ -1,4 +1,4 @@
-// What nodes, tasks and services used between two readings of each node. Pure.
+// Computes the resource usage of nodes, tasks and services between two readings of each node. Pure.
 
 import type { Figures, UsageView } from "../../contract/usage.ts";
 import { taskName } from "../facts/tasks.ts";
@@ -9,18 +9,20 @@ import { figuresBetween, totalOf } from "./figures.ts";
 import { tasksIn } from "./reading.ts";
 
 type Span = { readonly node: Node; readonly before: UsageReading; readonly after: UsageReading };
-/** Two readings of a node, or why there are none. */
+/** Two readings of a node, or the reason why there are none. */
 export type NodeSample = Span | { readonly node: Node; readonly reason: string };
 
 const AT_START: Counters = { cpuSeconds: 0, receivedBytes: 0, sentBytes: 0 };
 const NOTHING: Figures = { cpuCores: 0, memoryBytes: 0, receivedBytesPerSecond: 0, sentBytesPerSecond: 0 };
 
-/** Whether two readings give rates: they are of one boot, in order, and at most `maxMs` apart. */
+/**
+ * Whether rates can be computed from two readings: they are from the same boot, in order, and at most `maxMs` apart.
+ */
 export function isSpan(before: UsageReading, after: UsageReading, maxMs: number): boolean {
   return before.bootId === after.bootId && after.bootMs > before.bootMs && after.bootMs - before.bootMs <= maxMs;
 }
 
-/** Each list is sorted by name. */
+/** Builds the usage view. Each list is sorted by name. */
 export function usageView(state: State, samples: readonly NodeSample[], at: string): UsageView {
   const sorted = samples.toSorted((a, b) => byName(a.node, b.node));
   const spans = sorted.filter((sample) => "after" in sample);
@@ -50,7 +52,9 @@ function taskUsage(state: State, { node, before, after }: Span): UsageView["task
   });
 }
 
-/** A service without a running task uses nothing. If it has some, and none was measured, its usage is unknown. */
+/**
+ * A service without running tasks has zero usage. If it has running tasks but none was measured, its usage is unknown.
+ */
 function serviceUsage(state: State, spans: readonly Span[], tasks: UsageView["tasks"]): UsageView["services"] {
   const measured = Map.groupBy(tasks, ({ serviceId }) => serviceId);
   const running = new Set<string>();

@@ -1,10 +1,13 @@
-// Which TCP ports a task must listen on before it gets connections, where no health check says so. Pure.
+// Determines the TCP ports on which a task without a health check must listen before it receives connections. Pure.
 
 import type { AwaitedPorts } from "../model/work.ts";
 import { FUNCTION_PORT, isFunction } from "../model/function.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 
-/** Undefined where the settle time decides: a user has set it, or nobody is led to the task. */
+/**
+ * Returns undefined if ports do not decide readiness: the service has a health check or a custom settle time, or davit
+ * routes no connections to it.
+ */
 export function awaitedPorts({
   mode,
   template,
@@ -14,7 +17,7 @@ export function awaitedPorts({
 }: ServiceSpec): AwaitedPorts | undefined {
   const { health, settleMs, container, ports } = template;
   const isChecked = health.probe.kind !== "image" && health.probe.kind !== "none";
-  // in the host's network, which davit leads nobody to, somebody else may listen on the same port
+  // davit routes nothing into the host's network, and another program there may listen on the same port.
   if (isChecked || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
     return undefined;
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
@@ -23,10 +26,13 @@ export function awaitedPorts({
   return { called, declared: ascending(scale?.ports ?? exposed).filter((port) => !called.includes(port)) };
 }
 
-/** A range in `expose` may have thousands. Nobody listens on all of those, so the first ones make a task wait just as long. */
+/**
+ * A range in `expose` may have thousands of ports. No program listens on all of them, so the first hundred make a task
+ * wait just as long.
+ */
 const MAX_EXPOSED = 100;
 
-/** Adds the ports of `expose` only where they decide, so that they make no new version of any other service. */
+/** Adds the `expose` ports only if they decide readiness, so that they create no new version of other services. */
 export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
   const awaited = awaitedPorts(spec);
   if (ports.length === 0 || awaited === undefined || awaited.called.length + awaited.declared.length > 0) return spec;

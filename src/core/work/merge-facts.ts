@@ -1,4 +1,4 @@
-// Merges the facts that an agent reports of its node into the known status of that node. Pure.
+// Merges the facts that an agent reports about its node into the node's stored status. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
@@ -7,7 +7,7 @@ import type { Welcome } from "../protocol/frames.ts";
 
 type Facts = Welcome["node"];
 
-/** A field that the agent leaves out is removed: the problem is over, or an older agent runs now. */
+/** A field that the agent omits is removed, because the problem is resolved or an older agent is running now. */
 export function mergeFacts(id: NodeId, known: NodeStatus | undefined, told: Facts, nowMs: number): NodeStatus {
   const { conditions: _, uncheckedConditions: __, ...facts } = told;
   const conditions = mergeConditions(known?.conditions ?? {}, told, nowMs);
@@ -22,12 +22,15 @@ export function mergeFacts(id: NodeId, known: NodeStatus | undefined, told: Fact
   };
 }
 
-/** An agent that starts while its engine is down does not know these. Without the labels, tasks with constraints on them would be moved. */
+/**
+ * An agent that starts while its engine is down cannot report these. Without the labels, tasks with constraints on them
+ * would be moved.
+ */
 function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
   return { engineVersion, engineLabels, platform, kernel, resources };
 }
 
-/** A condition keeps its start time for as long as it lasts, also over restarts of the agent. */
+/** A condition keeps its start time for as long as it lasts, even across agent restarts. */
 function mergeConditions(known: NodeConditions, told: Facts, nowMs: number): NodeConditions {
   const unchecked = Object.entries(known).filter(([name]) => told.uncheckedConditions?.some((one) => one === name));
   return mapConditions({ ...Object.fromEntries(unchecked), ...told.conditions }, ({ reason }, name) => ({

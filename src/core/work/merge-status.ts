@@ -1,9 +1,9 @@
-// Merges an agent's report into the known status of a task. A status never goes backwards, even if reports arrive twice, late or out of
-// order. Pure.
+// Merges an agent's report into the stored status of a task. A status never moves backwards, even if reports arrive
+// twice, late or out of order. Pure.
 
 import { TASK_STATES, type TaskState, type TaskStatus } from "../model/records.ts";
 
-/** The order of states: a status only moves forward in it. */
+/** Returns a state's position in the task lifecycle. A status only moves forward. */
 export function stateRank(state: TaskState): number {
   return TASK_STATES.indexOf(state);
 }
@@ -11,7 +11,7 @@ export function stateRank(state: TaskState): number {
 /** Returns the newer status: the later attempt, then the later state, then the later report. Undefined if the report is not newer. */
 export function mergeStatus(known: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
   if (known === undefined) return reported;
-  // an agent that lost its data may report fewer attempts or no result; a final status stays final
+  // An agent that lost its data may report fewer attempts or no result, but its final status still counts as final.
   if (reported.attempt <= known.attempt && isOver(reported) && !isOver(known))
     return stateRank(reported.state) >= stateRank(known.state)
       ? { ...reported, attempt: known.attempt }
@@ -19,7 +19,8 @@ export function mergeStatus(known: TaskStatus | undefined, reported: TaskStatus)
   if (reported.attempt !== known.attempt) return reported.attempt > known.attempt ? reported : undefined;
   const rank = stateRank(reported.state) - stateRank(known.state);
   if (rank > 0) return reported;
-  // an agent that lost its data may report another result, but it is still news that the task will not restart
+  // An agent that lost its data may report a different result. Keep the stored one, but record that the task will not
+  // restart.
   if (rank < 0) return reported.exhausted && !known.exhausted ? { ...known, exhausted: true } : undefined;
   if (known.exhausted && !reported.exhausted) return undefined;
   return isSame(known, reported) ? undefined : reported;

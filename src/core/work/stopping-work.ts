@@ -1,5 +1,5 @@
-// The assignment of a task that is to stop. Its node creates no container for it any more, so most of the specification is left out. That way even
-// a task that is too large to be sent can be stopped and removed. Pure.
+// Builds the assignment of a task that must stop. Its node will create no more containers for it, so most of the
+// specification is omitted. This way even a task that is too large to send can be stopped and removed. Pure.
 
 import type { TaskWork } from "../model/work.ts";
 import { MAX_SECTION_BYTES } from "../protocol/frames.ts";
@@ -12,7 +12,7 @@ export function stoppingWork(work: TaskWork): TaskWork {
   return jsonBytes(stopping) > MAX_SECTION_BYTES ? smallestWork(work) : stopping;
 }
 
-/** For a task that was never sent, and so has no container. */
+/** For a task that was too large to ever be sent, and so has no container. */
 function smallestWork(work: TaskWork): TaskWork {
   const { image, pullPolicy, stopGraceMs } = work.container;
   return {

@@ -1,5 +1,5 @@
-// Fills in the placeholders of Docker Swarm's service templates, such as {{.Node.Hostname}} and {{.Task.Slot}}. Swarm files use them to
-// give each task its own name or number. All other text in braces belongs to the application. Pure.
+// Expands the placeholders of Docker Swarm's service templates, such as {{.Node.Hostname}} and {{.Task.Slot}}. Swarm
+// files use them to give each task its own name or number. All other text in braces is left for the application. Pure.
 
 export type TemplateValues = {
   readonly serviceId: string;

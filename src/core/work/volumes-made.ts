@@ -1,12 +1,13 @@
-// Records on which nodes the data of local volumes exists, so that no later task starts with an empty volume. Pure.
+// Records on which nodes local volumes have been created, so that no later task starts with an empty volume by mistake.
+// Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
-/** Returns the volume records to update, because a task with the volume runs on a node that is not recorded yet. */
+/** Returns changes to the pins of volumes with which a task has started on a node that is not recorded yet. */
 export function volumesMade(state: State): readonly Change[] {
-  // this runs before every plan, so it returns early if the cluster has no volumes
+  // This runs before every plan, so return early if no volume is pinned.
   if (state.volumePin.size === 0) return [];
   const madeOn = new Map<string, Set<NodeId>>();
   const live = new Map<string, Set<NodeId>>();

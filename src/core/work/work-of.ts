@@ -1,4 +1,5 @@
-// Creates a node's assignments: what it should run, in sections. They are computed from committed records and need no storage. Pure.
+// Builds the sections of a node's assignments, which state what the node should run. They are computed from committed
+// records and are not stored. Pure.
 
 import { mountedName } from "../facts/replica-volumes.ts";
 import { ownLeaseMs } from "../facts/tasks.ts";
@@ -22,12 +23,12 @@ import { type State, versionKey } from "../model/world.ts";
 import { awaitedPorts } from "./awaited-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
-/** The key of a task's section. */
+/** Returns the key of a task's section. */
 export function taskSection(taskId: string): string {
   return `task/${taskId}`;
 }
 
-/** The section with the node's own settings. */
+/** Builds the section with the node's own settings. */
 export function nodeWork(state: State, node: Node): NodeWork {
   const [cluster] = state.cluster.values();
   invariant(cluster !== undefined, "a node without a cluster");
@@ -41,7 +42,7 @@ export function nodeWork(state: State, node: Node): NodeWork {
   };
 }
 
-/** One task with everything that its agent needs to run it without the coordinator. */
+/** Builds a task's section, with everything that the agent needs to run it without the coordinator. */
 export function taskWork(state: State, task: Task): TaskWork {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
@@ -81,7 +82,7 @@ export function taskWork(state: State, task: Task): TaskWork {
   };
 }
 
-/** Tells the runtime of a function to call `scheduled`, and for which time. */
+/** For a function that is a job, sets the variables that make the runtime call `scheduled` with the due time. */
 function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
   if (job === undefined || !isFunction(container)) return container;
   const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;
@@ -89,7 +90,7 @@ function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: 
   return { ...container, env: { ...container.env, ...told } };
 }
 
-/** Names the replica's own volumes, so that agents need not know of them. */
+/** Resolves per-replica volumes to their actual names, so that agents need no support for them. */
 function withOwnVolumes(container: ContainerSpec, slot: number): ContainerSpec {
   if (!container.mounts.some((mount) => mount.kind === "volume" && mount.perReplica === true)) return container;
   const mounts = container.mounts.map((mount) => {
@@ -106,8 +107,9 @@ function leaseOf(template: TaskTemplate): { readonly leaseMs?: number } {
 }
 
 /**
- * Passes generic resources to the container as Swarm does: `DOCKER_RESOURCE_GPU=2`, or their IDs with commas. Variables of the user take
- * precedence. IDs that the engine understands become devices: device paths, and names of the Container Device Interface.
+ * Passes generic resources to the container as Swarm does: `DOCKER_RESOURCE_GPU=2`, or a comma-separated list of IDs.
+ * The user's own variables take precedence. IDs that are device paths or Container Device Interface names also become
+ * devices.
  */
 function withResources({ container, resources }: TaskTemplate, held: HeldIds): ContainerSpec {
   const entries = Object.entries(resources.reservations.generic);
@@ -145,12 +147,12 @@ function withDevices({ runtime }: ContainerSpec, held: HeldIds): RuntimeOptions 
 /** vendor.com/class=name: https://github.com/cncf-tags/container-device-interface/blob/main/SPEC.md */
 const CDI_NAME = /^[A-Za-z0-9.-]+\/[A-Za-z0-9_-]+=[^,\s]+$/;
 
-/** Whether tasks of a service get connections by address, name or published port. */
+/** True if the service's tasks can receive connections by address, name or published port. */
 function isReached({ mode, template }: ServiceSpec): boolean {
   return !isJobMode(mode) && template.container.networkMode === undefined;
 }
 
-/** Fills in placeholders where values can differ between tasks: environment, host name, paths on the node. */
+/** Expands placeholders in the values that can differ between tasks: environment, host name and bind mount sources. */
 function filled(state: State, task: Task, serviceName: string, container: ContainerSpec): ContainerSpec {
   const { env, hostname, mounts } = container;
   const texts = [
@@ -169,7 +171,7 @@ function filled(state: State, task: Task, serviceName: string, container: Contai
   };
 }
 
-/** What stands for the placeholders of a task. */
+/** Returns the values of a task's placeholders. */
 export function templateValues(
   state: State,
   { id, serviceId, nodeId, slot }: Pick<Task, "id" | "serviceId" | "nodeId" | "slot">,
@@ -190,7 +192,7 @@ export function templateValues(
   };
 }
 
-/** IDs of the configs that tasks mount or that their new volumes start with. */
+/** Returns the IDs of the configs that these tasks mount, or that initialise their new volumes. */
 export function mountedConfigs(
   tasks: Iterable<{
     readonly container: Pick<ContainerSpec, "mounts">;

@@ -1,5 +1,5 @@
-// Chooses the sections of the next work frame for a node. A change that is too large for one frame is sent as several ordinary changes, so agents of
-// all versions understand it. Pure.
+// Selects the sections for the next assignments frame to a node. A change that is too large for one frame is sent as
+// several ordinary changes, so agents of all versions understand it. Pure.
 
 import type { TaskId } from "../model/ids.ts";
 import type { TaskStatus } from "../model/records.ts";
@@ -19,8 +19,8 @@ export type WorkPart = {
 };
 
 /**
- * Takes as many of the missing sections as fit, and at least one. `statusOf` is given for an agent that has no assignments. Such an agent accepts
- * statuses only with the first part, which is therefore as large as a frame allows.
+ * Takes as many of the missing sections as fit, and at least one. Pass `statusOf` if the agent has no assignments yet.
+ * Such an agent accepts statuses only in the first part, so that part is as large as a frame allows.
  */
 export function nextWorkPart(
   missing: readonly SizedSection[],
@@ -47,11 +47,12 @@ export function nextWorkPart(
 
 /** Lower ranks are sent first. */
 function rankOf(content: WorkSection, status: TaskStatus | undefined): number {
-  // an agent touches no container until it has this section, so it does not remove those of later parts
+  // Send this last. An agent touches no container until it has this section, so it cannot remove the containers of
+  // later parts.
   if (content.kind === "node") return 3;
-  // a task may need a login for its image
+  // Send logins first, because a task may need one to pull its image.
   if (content.kind === "logins") return 0;
-  // without its status, a finished job would run again
+  // Send terminated tasks early: without its status, a finished job would run again.
   const hasEnded = status !== undefined && stateRank(status.state) > stateRank("running");
   return hasEnded || content.desired !== "running" ? 1 : 2;
 }

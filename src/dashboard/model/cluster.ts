@@ -1,4 +1,4 @@
-// The cluster as the page knows it: the events of GET /v1/watch, added up. Pure.
+// Builds the page's model of the cluster by applying the events of GET /v1/watch. Pure.
 
 import type { CertificateView } from "../../contract/ingress.ts";
 import type { JobView } from "../../contract/jobs.ts";
@@ -15,7 +15,7 @@ export type Cluster = {
   readonly nodes: ReadonlyMap<string, NodeView>;
   readonly services: ReadonlyMap<string, ServiceView>;
   readonly tasks: ReadonlyMap<string, TaskView>;
-  /** By the id of their service, like rollouts. */
+  /** Keyed by service id, like `rollouts`. */
   readonly tasksOf: ReadonlyMap<string, readonly TaskView[]>;
   readonly rollouts: ReadonlyMap<string, RolloutView>;
   readonly jobs: ReadonlyMap<string, JobView>;
@@ -25,7 +25,7 @@ export type Cluster = {
   readonly problems: ReadonlyMap<string, ClusterProblem> | undefined;
 };
 
-/** `before` is undefined for the first event of a stream. */
+/** Returns the model after a `state` event. `before` is undefined for the first event of a stream. */
 export function applied(before: Cluster | undefined, state: WatchState): Cluster {
   const set = state.tasks?.set.map((task) => withLastFailure(task, before?.tasks.get(task.id))) ?? [];
   const tasks = merged(before?.tasks, state.tasks && { ...state.tasks, set }, "id");
@@ -58,7 +58,10 @@ function merged<Key extends string, View extends Readonly<Record<Key, string>>>(
   return after;
 }
 
-/** Each new attempt starts without a reason. The last one stays until the task is healthy, so that people can read it. */
+/**
+ * Keeps a task's last failure reason until the task is healthy, so that users can read it. Each new attempt would
+ * otherwise clear it.
+ */
 function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView {
   const isTrying = task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
   const hasNews = task.reason !== "" && !task.reason.startsWith("waits until it listens");
@@ -69,7 +72,7 @@ function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView
 
 const ORDER = new Intl.Collator("en", { numeric: true });
 
-/** web.2 comes before web.10. */
+/** Sorts by name in natural order: web.2 comes before web.10. */
 export function byName<View extends { readonly name: string }>(views: Iterable<View>): readonly View[] {
   return [...views].sort((a, b) => ORDER.compare(a.name, b.name));
 }

@@ -1,4 +1,4 @@
-// Specifications as lists of settings, and the settings in which two of them differ. Pure.
+// Flattens specifications into lists of settings, and finds the settings in which two specifications differ. Pure.
 
 export type Difference = {
   readonly path: string;
@@ -6,7 +6,10 @@ export type Difference = {
   readonly after: string | undefined;
 };
 
-/** Every value by its path: "container.image", "ports.0.target". A list of plain values is one value. */
+/**
+ * Flattens a value into pairs of path and value, with paths such as "container.image" or "ports.0.target". An array of
+ * primitives counts as one value.
+ */
 export function settingsOf(value: unknown, path = ""): readonly (readonly [path: string, value: string])[] {
   const isList = Array.isArray(value) && value.length > 0 && typeof value[0] !== "object";
   if (typeof value !== "object" || value === null || isList)

@@ -1,4 +1,4 @@
-// The state of a task, service, node or run in a word and a colour. Pure.
+// Maps the state of a task, service, node or job run to a label and a tone (the label's colour). Pure.
 
 import type { RunView } from "../../contract/jobs.ts";
 import type { NodeView } from "../../contract/nodes.ts";

@@ -1,4 +1,5 @@
-// Deploys a Compose file: paste or upload it, read the plan, confirm. Any edit takes the plan away, so the plan on screen is what gets deployed.
+// Renders the Deploy page: the user pastes or uploads a Compose file, reads the plan and confirms it. Any edit hides
+// the plan, so the plan on screen always matches the files to deploy.
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -15,7 +16,7 @@ import { Table } from "./table.tsx";
 const TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';
 
-/** Stays while the user looks at other pages. Only in memory: it may hold passwords. */
+/** Keeps the draft while the user visits other pages. It stays in memory only, because it may contain passwords. */
 const draftStore = new Store<Upload>({ name: "", compose: "", variables: "", files: [] });
 
 function edit(change: Partial<Upload>): void {
@@ -89,7 +90,7 @@ function Fields({
   const chosen = (take: (file: File) => Promise<void>) => (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
     const files = [...(input.files ?? [])];
-    // so that the same file can be chosen again after an edit
+    // reset the input, so that the same file can be selected again after an edit
     input.value = "";
     submit(async () => {
       checkSize(files.reduce((sum, { size }) => sum + size, 0));

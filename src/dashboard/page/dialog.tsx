@@ -1,5 +1,5 @@
-// Every change is confirmed in a dialog that says what will happen, and shows why it was refused. The dialog belongs to the whole page: it stays
-// open when the part that opened it goes away.
+// Renders the confirmation dialog for changes. It describes the effect, and shows the error if the change is refused.
+// The dialog is mounted at page level, so it stays open when the component that opened it unmounts.
 
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -10,13 +10,13 @@ import { Store, useStore } from "./store.ts";
 const TOAST_MS = 5_000;
 
 export type Change = {
-  /** On the button that opens the dialog, and on the one that confirms unless there is `confirm`. */
+  /** The label of the button that opens the dialog. It also labels the confirm button, unless `confirm` is set. */
   readonly verb: string;
   readonly confirm?: string;
   readonly subject: string;
   readonly effect: string;
   readonly fields?: ComponentChildren;
-  /** `field` gives the text of a field by its name. */
+  /** Performs the change. `field` returns the value of a form field by name. */
   readonly run: (field: (name: string) => string) => Promise<unknown>;
 };
 
@@ -52,7 +52,7 @@ type Submission = {
   readonly submit: (work: () => Promise<void>) => void;
 };
 
-/** Runs one piece of work at a time, and keeps why the last one failed. */
+/** Runs one async action at a time, and keeps the error of the last one. */
 export function useSubmission(): Submission {
   const [{ isBusy, failure }, set] = useState<{ isBusy: boolean; failure?: Failure }>({ isBusy: false });
   const submit: Submission["submit"] = (work) => {
@@ -73,7 +73,7 @@ function Dialog({ change }: { readonly change: Change }): VNode {
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const send = async (form: FormData): Promise<void> => {
     await run((name) => (form.get(name) as string | null) ?? "").catch((why: Failure) => {
-      // the user has closed it while waiting
+      // the user closed the dialog while waiting, so show the error as a toast
       if (dialog.current === null) toastStore.set(why.message);
       throw why;
     });

@@ -1,4 +1,5 @@
-// Graphs of a service or node. The past is asked once; the figures of the live stream continue it.
+// Renders the usage graphs of a service or node. It fetches the history once, then appends points from the live usage
+// stream.
 
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -9,7 +10,7 @@ import { usageStore, useAnswer } from "./live.ts";
 import { count, percent, Waiting } from "./parts.tsx";
 import { useStore } from "./store.ts";
 
-/** `least`: the axis reaches at least so high, so that noise stays flat. */
+/** The y-axis reaches at least `minAxisMax`, so that noise looks flat. */
 type Graph = {
   readonly title: string;
   readonly lines: readonly (readonly [Figure, label: string])[];
@@ -50,7 +51,7 @@ const GRAPHS: readonly Graph[] = [
   },
 ];
 const RANGES = { "15 min": 900, "1 h": 3_600, "6 h": 21_600, "24 h": 86_400 };
-/** These can be read on light and on dark. */
+/** These colours are readable in both the light and the dark theme. */
 const COLORS = { lines: ["#3b82f6", "#dd6b20"], text: "#7b8494", grid: "#7b849430" };
 const HEIGHT = 160;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
@@ -148,7 +149,7 @@ function Plot({
 
 function optionsOf({ lines, render, least, isBinary }: Graph, width: number, seconds: number): UPlot.Options {
   const axis = { stroke: COLORS.text, grid: { stroke: COLORS.grid, width: 1 }, ticks: { show: false } };
-  // without a pointer on the graph, the legend has the newest values
+  // the legend shows the newest values unless the pointer is over the graph
   const legend =
     (show: (value: number) => string): UPlot.Series.Value =>
     (plot, _value, line, at) => {

@@ -1,4 +1,4 @@
-// Jobs: the list, and one job with its runs and their logs.
+// Renders the list of jobs, and the page of one job with its runs and their logs.
 
 import type { VNode } from "preact";
 import { duration, shortImage } from "../../cli/render/units.ts";

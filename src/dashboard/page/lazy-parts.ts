@@ -1,4 +1,4 @@
-// The parts that bring a library. They load when needed, so that the first page stays small.
+// Loads the components that need a library on demand, so that the initial bundle stays small.
 
 import { lazy } from "./parts.tsx";
 

@@ -1,4 +1,4 @@
-// The pages that are one table each: volumes, certificates, events and the audit log.
+// Renders the pages that consist of one table: volumes, certificates, events and the audit log.
 
 import type { VNode } from "preact";
 import { bytes } from "../../cli/render/units.ts";
@@ -12,7 +12,7 @@ import { ask } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskLinks } from "./tasks.tsx";
 
-/** The most that the API gives at once. */
+/** The maximum that the API returns in one request. */
 const ENTRIES = 1_000;
 const MOMENT = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
@@ -137,7 +137,7 @@ export function Events({ cluster }: PageProps): VNode {
 }
 
 export function Audit(): VNode {
-  // it has no stream of its own, but each change is an event too
+  // the audit log has no stream, but every change also causes an event, so each event triggers a reload
   const { items } = useStream("GET /v1/events", {}, (_before: readonly unknown[], events) => events.slice(-1));
   const { value, failure } = useAnswer("GET /v1/audit", { last: ENTRIES }, items[0]);
   return (

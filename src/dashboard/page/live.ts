@@ -1,4 +1,5 @@
-// Keeps the page's picture of the cluster current, and connects again after a break. Pages ask for more with the hooks at the end.
+// Keeps the dashboard's copy of the cluster state up to date, and reconnects after a lost connection. Pages fetch
+// further data with the hooks at the end of this file.
 
 import { useEffect, useState } from "preact/hooks";
 import type { Answer, Input } from "../../contract/api.ts";
@@ -13,7 +14,7 @@ import { ask, connect, follow, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 
 const RETRY_MS = 2_000;
-/** Between two batches of log lines or events: a flood leaves time for clicks. */
+/** Pause between batches of log lines or events, so that the page stays responsive during a flood. */
 const BATCH_PAUSE_MS = 100;
 const CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
 const TOO_OLD: Failure = {
@@ -24,19 +25,19 @@ const TOO_OLD: Failure = {
 
 export const clusterStore = new Store<Cluster | undefined>(undefined);
 export const usageStore = new Store<UsageView | undefined>(undefined);
-/** A new value with each connection. */
+/** Set on each new connection, which makes the hooks below reload their data. */
 export const versionStore = new Store<VersionView | undefined>(undefined);
-/** Why the picture is not current. */
+/** The connection error while the cluster state is out of date. */
 export const troubleStore = new Store<Failure | undefined>(undefined);
 
 let clockOffsetMs = 0;
 
-/** The coordinator's time: the clock of this machine may differ. */
+/** Returns the coordinator's time, which may differ from this machine's clock. */
 export function nowMs(): number {
   return Date.now() + clockOffsetMs;
 }
 
-/** The coordinator decides. This only hides what it would refuse. */
+/** Used only to hide actions that the coordinator would refuse. The coordinator enforces the permissions. */
 export function mayChange({ stack }: { readonly stack?: string }): boolean {
   const caller = versionStore.value?.caller;
   return caller?.role !== "viewer" && (caller?.stack === undefined || caller.stack === stack);
@@ -50,7 +51,7 @@ export function isAdmin(): boolean {
   return versionStore.value?.caller?.role === "admin";
 }
 
-/** Resolves only when trying again cannot help. */
+/** Watches the cluster and reconnects after errors. Resolves only when a retry cannot help. */
 export async function keepWatching(): Promise<void> {
   for (;;) {
     const trouble = await watch().then(
@@ -86,7 +87,10 @@ function pause(forMs: number): Promise<void> {
 
 export type Loading<Value> = { readonly value?: Value; readonly failure?: Failure };
 
-/** Asks again when `occasion` changes, and after a break. One request at a time, so that a slow line still shows answers. */
+/**
+ * Fetches a route, and fetches it again when `refreshKey` changes or after a reconnect. Requests run one at a time, so
+ * that a slow connection still shows responses.
+ */
 export function useAnswer<R extends AskedRoute>(route: R, input: Input<R>, occasion?: unknown): Loading<Answer<R>> {
   const [loading, setLoading] = useState<Loading<Answer<R>>>({});
   const [line] = useState({ last: Promise.resolve() });
@@ -106,7 +110,7 @@ export function useAnswer<R extends AskedRoute>(route: R, input: Input<R>, occas
   return loading;
 }
 
-/** Adds up the events of a stream. After a break it starts again from nothing. */
+/** Accumulates the events of a stream with `reduce`. After a reconnect it starts again with an empty list. */
 export function useStream<R extends FollowedRoute, Item>(
   route: R,
   input: Input<R>,

@@ -1,4 +1,5 @@
-// Live logs of a service, a task or a run, merged by time. Colours of programs become classes; their text never becomes HTML.
+// Shows the live logs of a service, task or job run, merged by time. ANSI colours become CSS classes; log text is never
+// interpreted as HTML.
 
 import Anser from "anser";
 import type { VNode } from "preact";
@@ -11,11 +12,11 @@ import type { StreamEvent } from "./socket.ts";
 const TAIL_LINES = 200;
 const KEPT_LINES = 2_000;
 const MAX_LINE_CHARS = 4_000;
-/** Further from the end than this, the user reads older lines. */
+/** Scrolling further up from the end than this stops following the log. */
 const AT_END_PIXELS = 40;
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 
-/** `view` is made once: Preact skips what it has drawn already. */
+/** `view` is created once per line, so that Preact skips lines that it has already rendered. */
 type Line = { readonly atMs: number; readonly text: string; readonly view: VNode };
 type LogsProps = {
   readonly of: "services" | "tasks" | "jobs";

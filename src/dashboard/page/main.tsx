@@ -1,4 +1,4 @@
-// Starts the page: logs in, follows the cluster, and shows the page that the address names.
+// Starts the dashboard: logs in, watches the cluster and renders the page that the URL names.
 
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect } from "preact/hooks";
@@ -111,7 +111,7 @@ function navigated(): void {
   const [before, path] = [pathStore.value, pathNow()];
   pathStore.set(path);
   if (before[0] === path[0] && before[1] === path[1]) return;
-  // as after loading a page, but past the menu
+  // reset focus and scroll position as a page load would, but skip the menu
   document.querySelector("main")?.focus();
   scrollTo(0, 0);
 }

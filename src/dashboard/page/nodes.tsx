@@ -1,4 +1,4 @@
-// Nodes: as cards, as a list, and one with its graphs and tasks.
+// Renders nodes as cards, as a list, and as a page for one node with its graphs and tasks.
 
 import type { VNode } from "preact";
 import { bytes } from "../../cli/render/units.ts";
@@ -121,7 +121,10 @@ function confirmDead({ id: ref, name }: NodeView): Change {
   };
 }
 
-/** `withStops`: also those that keep tasks away. `lacks`: a label to propose. */
+/**
+ * `withStopActions` adds the actions that keep tasks off the node: pause, drain and confirm dead. `proposedLabel` is
+ * prefilled in the labels dialog.
+ */
 export function NodeButtons({
   node,
   withStops = false,

@@ -1,4 +1,4 @@
-// What stands on top of a page: problems with their remedies, and updates with their progress.
+// Renders the notices at the top of a page: problems with their remedies, and rollouts with their progress.
 
 import type { VNode } from "preact";
 import type { RolloutView } from "../../contract/rollouts.ts";
@@ -38,7 +38,7 @@ type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
 
 type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };
 
-/** All of them, or those of one page or subject. */
+/** Shows all notices, or only those for the given page and name. */
 export function Notices({ cluster, page, name }: NoticesProps): VNode {
   const isMeant = (itsPage: string, itsName: string): boolean =>
     (page ?? itsPage) === itsPage && (name ?? itsName) === itsName;
@@ -125,7 +125,9 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
   return change !== undefined && mayChange(service) ? <ChangeButton change={change} /> : null;
 }
 
-/** Also where the coordinator has not counted yet. */
+/**
+ * Returns the rollout's progress. If the coordinator has not reported any yet, it counts the healthy new tasks instead.
+ */
 function progressOf({ services, tasksOf }: Cluster, rollout: RolloutView): RolloutView["progress"] {
   const { serviceId, progress, fromVersion, toVersion } = rollout;
   if (progress !== undefined || fromVersion === toVersion || rollout.phase === "trial") return progress;

@@ -1,4 +1,4 @@
-// The first page: problems, updates, and all nodes and services as cards.
+// Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
 import { bytes } from "../../cli/render/units.ts";
@@ -24,7 +24,7 @@ import {
 } from "./parts.tsx";
 
 const FIRST_CARDS = 120;
-/** So long a card mentions its last update. */
+/** How long a card mentions the service's last update. */
 const RECENT_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {
@@ -52,7 +52,7 @@ function clusterStatus(cluster: Cluster): Status {
   return worst === undefined ? ["good", "no problems"] : [problemTone(worst), count(cluster.problems.size, "problem")];
 }
 
-/** `children`: the heading. */
+/** `children` is the heading. */
 export function ServiceCards({ cluster, children }: { readonly cluster: Cluster } & Parent): VNode {
   const [field, fits] = useFilter("Filter services");
   const services = byName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));

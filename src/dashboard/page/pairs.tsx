@@ -1,4 +1,4 @@
-// Fields for names with values: environment variables and labels. Only what the user changed is sent.
+// Renders form fields for name-value pairs, such as environment variables and labels. Only changed pairs are sent.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -11,7 +11,7 @@ export function Pairs({ values, proposed }: { readonly values: Values; readonly 
   const [pairs, setPairs] = useState<readonly Pair[]>(
     Object.entries({ ...values, ...(proposed && { [proposed[0]]: proposed[1] }) }),
   );
-  // the last row is for a new one
+  // the last row is empty, for adding a pair
   const rows: readonly Pair[] = [...pairs, ["", ""]];
   const put = (at: number, pair: Pair): void => setPairs(pairs.toSpliced(at, 1, pair));
   return (
@@ -53,14 +53,17 @@ export function Pairs({ values, proposed }: { readonly values: Values; readonly 
   );
 }
 
-/** As in any other field. Values of several lines are pasted, or typed with Shift+Enter. */
+/** Submits the form on Enter, as a single-line input does. Multi-line values are pasted, or typed with Shift+Enter. */
 function confirmOnEnter(event: KeyboardEvent): void {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
   event.preventDefault();
   (event.currentTarget as HTMLTextAreaElement).form?.requestSubmit();
 }
 
-/** What was changed in a form with Pairs; null removes a name. Throws if that is nothing, or not clear. */
+/**
+ * Returns the changes in a form with `PairFields`; null removes a name. Throws if nothing changed or a name appears
+ * twice.
+ */
 export function changedPairs(field: (name: string) => string): Record<string, string | null> {
   const [before, rows] = JSON.parse(field("pairs") || "[{},[]]") as [Values, readonly Pair[]];
   const pairs = rows.filter(([name]) => name !== "");

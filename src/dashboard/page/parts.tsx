@@ -1,4 +1,4 @@
-// Small parts that all pages use.
+// Defines the small components, hooks and formatters that all pages share.
 
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -8,7 +8,7 @@ import type { Status } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
 import { nowMs } from "./live.ts";
 
-/** The address of a page is #/PAGE/NAME/TAB. */
+/** The URL of a page is #/PAGE/NAME/TAB. */
 export type PageProps = { readonly cluster: Cluster; readonly name: string; readonly tab: string };
 export type Parent = { readonly children?: ComponentChildren };
 
@@ -30,7 +30,7 @@ export function Links({ page, names }: { readonly page: string; readonly names: 
   );
 }
 
-/** Without its registry, for narrow places. */
+/** Shows an image name without its registry and path, for narrow spaces. */
 export function ImageName({ image }: { readonly image: string }): VNode {
   return <span title={image}>{shortImage(image).split("/").at(-1)}</span>;
 }
@@ -85,12 +85,14 @@ export function When({ at }: { readonly at: string | undefined }): VNode | null 
   );
 }
 
-/** The API calls whoever uses the coordinator's own socket "socket", and others by their token. */
+/**
+ * The API names the actor "socket" for requests on the coordinator's Unix socket, and uses the token's name otherwise.
+ */
 export function actorName(actor: string): string {
   return actor === "socket" ? "owner (no token)" : actor;
 }
 
-/** 100 % is one core. */
+/** Formats a fraction as a percentage. For CPU usage, 100 % is one core. */
 export function percent(fraction: number): string {
   return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))} %`;
 }
@@ -99,7 +101,7 @@ export function count(amount: number, noun: string): string {
   return `${amount} ${noun}${amount === 1 ? "" : "s"}`;
 }
 
-/** Only for the eye: the figure stands next to it. */
+/** A decorative progress bar. Callers show the number next to it. */
 export function Bar({ fraction }: { readonly fraction: number }): VNode {
   return (
     <span class="bar">
@@ -108,7 +110,7 @@ export function Bar({ fraction }: { readonly fraction: number }): VNode {
   );
 }
 
-/** Those without a value are left out. */
+/** Renders a definition list, omitting entries without a value. */
 export function Facts({ facts }: { readonly facts: Readonly<Record<string, ComponentChildren>> }): VNode {
   return (
     <dl>
@@ -161,7 +163,7 @@ export function Missing({ what }: { readonly what: string }): VNode {
   );
 }
 
-/** A field, and whether a text has all the words in it. */
+/** Returns a search input, and a predicate that checks whether a text contains all typed words. */
 export function useFilter(label: string): readonly [field: VNode, fits: (text: string) => boolean] {
   const [typed, setTyped] = useState("");
   const words = typed.toLowerCase().match(/\S+/g) ?? [];
@@ -177,7 +179,7 @@ export function useFilter(label: string): readonly [field: VNode, fits: (text: s
   ];
 }
 
-/** The first items of a list, and a button for more: the time to draw a page does not grow with the cluster. */
+/** Returns the first items of a list and a "Show more" button, so that render time does not grow with the cluster. */
 export function useFirst<Item>(
   items: readonly Item[],
   first: number,
@@ -194,7 +196,7 @@ export function useFirst<Item>(
   ];
 }
 
-/** A component whose code is loaded when it is first shown. */
+/** Wraps a component so that its code is loaded when it is first shown. */
 export function lazy<Props extends object>(
   what: string,
   load: () => Promise<FunctionComponent<Props>>,

@@ -1,4 +1,4 @@
-// What a user can do to a service, each with its dialog.
+// Defines the actions that a user can perform on a service, each with its confirmation dialog.
 
 import type { VNode } from "preact";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
@@ -13,7 +13,7 @@ import { ask } from "./socket.ts";
 const UNTIL_DEPLOY = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION = `davit makes a new version and replaces the tasks. ${UNTIL_DEPLOY}`;
 
-/** A function has no image and no command of its own. */
+/** Returns undefined for a function, which has no image or command of its own. */
 export function changeImage({ id: ref, name, image }: ServiceView): Change | undefined {
   if (isFunction({ image })) return undefined;
   return {
@@ -69,7 +69,7 @@ export function changeCommand({ id: ref, name, image }: ServiceView): Change | u
   };
 }
 
-/** The coordinator checks what is in it. */
+/** Only parses the JSON. The coordinator validates the contents. */
 function commandOf(text: string): readonly string[] {
   try {
     return JSON.parse(text) as readonly string[];
@@ -116,7 +116,10 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
   };
 }
 
-/** Undefined during an update, which has its own way back, and after a rollback: the previous version is then the one that was given up. */
+/**
+ * Returns a rollback to the previous version. Returns undefined during an update, which has its own rollback button,
+ * and after a rollback, when the previous version is the abandoned one.
+ */
 export function undoUpdate(service: ServiceView): Change | undefined {
   const { version, previousVersion = version } = service;
   const isUpdated = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
@@ -140,13 +143,13 @@ type DetailProps = {
   readonly show: (detail: ServiceDetailView) => VNode;
 };
 
-/** Loads the specifications of a service, again when `index` changes. */
+/** Loads a service's details, including its specifications, and reloads them when `index` changes. */
 export function WithDetail({ id, index, show }: DetailProps): VNode {
   const { value, failure } = useAnswer("GET /v1/services/{ref}", { ref: id }, index);
   return value === undefined ? <Waiting failure={failure} what="the settings" /> : show(value);
 }
 
-/** Values of variables are often passwords, and screens are shared. */
+/** Masks the values of environment variables, because they are often passwords and screens get shared. */
 export function shownValue(path: string, value: string): string {
   return path.includes(".env.") ? "••••••" : value;
 }
@@ -162,7 +165,7 @@ export function Differences({
 }): VNode | null {
   const [older, newer] = [from, to].map((number) => detail.versions.find(({ version }) => version === number)?.spec);
   if (older === undefined || newer === undefined) return null;
-  // the number of replicas belongs to no version
+  // the number of replicas is not part of a version
   const found = differences(older, newer).filter(({ path }) => path !== "mode.replicas");
   return (
     <div class="differences">

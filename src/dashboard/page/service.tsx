@@ -1,4 +1,5 @@
-// One service: what is wrong, what can be done, and tabs for tasks and graphs, logs, versions, placement and settings.
+// Renders the page of one service: its problems, its actions, and tabs for tasks and graphs, logs, versions, placement
+// and settings.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";

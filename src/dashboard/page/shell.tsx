@@ -1,4 +1,5 @@
-// A shell in a task. The terminal draws in a frame of its own, which has the inline styles that xterm.js needs (../server.ts).
+// Opens a shell in a task's container. The terminal runs in its own iframe, where the inline styles that xterm.js needs
+// are allowed (see ../server.ts).
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -46,7 +47,7 @@ export function Shell({ task }: { readonly task: string }): VNode {
   );
 }
 
-/** The result closes it. */
+/** Connects the terminal to a new shell. Returns a function that closes the shell. */
 function open({ task, frame, tell, leave }: Session): (() => void) | undefined {
   const inner: TerminalWindow | null = frame.contentWindow;
   const terminal = inner?.terminal;

@@ -1,4 +1,4 @@
-// The page's side of the login and of the WebSocket to `davit dashboard` (../protocol.ts).
+// Implements the browser's side of the login and of the WebSocket to `davit dashboard` (see ../protocol.ts).
 
 import type { Answer, Input } from "../../contract/api.ts";
 import type { AskedRoute, Call, Control, Failure, FollowedRoute, ToPage } from "../protocol.ts";
@@ -19,13 +19,15 @@ const calls = new Map<number, (message: ToPage) => void>();
 let lastId = 0;
 let socket: WebSocket | undefined;
 
-/** Trades the code of a link for a session. A used code does no harm to a browser that has one. */
+/**
+ * Exchanges the code of a login link for a session key. If the code was already used, an existing session stays valid.
+ */
 export async function logIn(code: string): Promise<void> {
   const answer = await fetch("/session/login", { method: "POST", body: code }).catch(() => undefined);
   if (answer?.ok === true) localStorage.setItem(KEY, await answer.text());
 }
 
-/** Opens the WebSocket unless it is open. Rejects with a Failure. */
+/** Opens the WebSocket unless it is already open. Rejects with a Failure. */
 export async function connect(): Promise<void> {
   if (socket !== undefined) return;
   const key = localStorage.getItem(KEY) ?? "";
@@ -48,7 +50,7 @@ export async function connect(): Promise<void> {
   });
 }
 
-/** More items come when it has returned, or resolved. If it throws, the call fails. */
+/** Handles a batch of items. The next batch is requested after it returns or resolves. If it throws, the call fails. */
 type Receive<Item> = (items: readonly Item[], skipped: number) => unknown;
 
 export type OpenCall = {

@@ -1,4 +1,4 @@
-// Values that several parts of the page show. A component that uses one is drawn again when it changes.
+// Defines an observable value that several components can share. A component that uses it re-renders when it changes.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 

@@ -1,18 +1,18 @@
-// The table of all lists. On a phone each row becomes a card.
+// Renders the filterable table that all lists use. On a phone, each row becomes a card.
 
 import type { ComponentChildren, VNode } from "preact";
 import { useFilter, useFirst } from "./parts.tsx";
 
 const FIRST_ROWS = 50;
-/** Fewer rows are read faster than filtered. */
+/** Shorter tables get no filter, because reading them is faster. */
 const FILTER_FROM_ROWS = 9;
 
 type TableProps<Row> = {
-  /** What the rows are: "tasks". */
+  /** The plural noun for the rows, such as "tasks". */
   readonly of: string;
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string | number;
-  /** What the filter searches. Default: the key. */
+  /** Returns the text that the filter searches (default: the row's key). */
   readonly textOf?: (row: Row) => string;
   readonly columns: Readonly<Record<string, (row: Row) => ComponentChildren>>;
   readonly hint?: string;

@@ -1,4 +1,5 @@
-// Tasks: the table that every page uses, the list of all, and one with its logs or a shell.
+// Renders the task table that other pages share, the list of all tasks, and the page of one task with its logs or a
+// shell.
 
 import type { VNode } from "preact";
 import { bytes, shortImage } from "../../cli/render/units.ts";
@@ -74,7 +75,7 @@ export function TaskTable({
   );
 }
 
-/** During an update two tasks have the same name. */
+/** Marks the version as old or new during an update, when two tasks have the same name. */
 function versionOf({ serviceId, specVersion }: TaskView): string {
   const rollout = clusterStore.value?.rollouts.get(serviceId);
   if (rollout?.isUnderWay !== true || rollout.fromVersion === rollout.toVersion) return String(specVersion);
@@ -101,7 +102,7 @@ export function Tasks(props: PageProps): VNode {
 }
 
 function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
-  // one that has ended is not part of the live picture
+  // a task that has ended is not in the live cluster state, so fetch it
   const { value, failure } = useAnswer("GET /v1/tasks/{ref}", { ref: id }, cluster.tasks.has(id));
   const task = cluster.tasks.get(id) ?? value;
   if (task === undefined)

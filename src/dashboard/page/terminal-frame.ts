@@ -1,4 +1,4 @@
-// The script of terminal.html: a terminal that fills the frame. shell.tsx connects it to a task.
+// Creates a terminal that fills the frame of terminal.html. shell.tsx connects it to a task.
 
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";

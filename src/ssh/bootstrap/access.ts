@@ -1,4 +1,5 @@
-// Step: the system user davit and the cluster's key, so that the user's own key and sudo are needed for the join only.
+// Join step: creates the system user `davit` and authorizes the cluster's SSH key for it. The user's own key and sudo
+// are therefore needed only during the join.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -8,7 +9,10 @@ import { AGENT_BINARY, USER, USER_HOME } from "../paths.ts";
 import { REMOVAL_MODES, removalRequest } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 
-/** Commands that the cluster's key may run, each as it is asked for: streams where sshd forbids forwarding to sockets, and the removal. */
+/**
+ * The commands that the cluster's key may run, as pairs of the requested and the executed command. They open streams to
+ * the agent (for an sshd that forbids socket forwarding) or remove davit from the host.
+ */
 const COMMANDS: readonly (readonly [asked: string, run: string])[] = [
   [`${AGENT_BINARY} agent dial control`, `exec ${AGENT_BINARY} agent dial control`],
   [`${AGENT_BINARY} agent dial http`, `exec ${AGENT_BINARY} agent dial http`],
@@ -19,8 +23,9 @@ const COMMANDS: readonly (readonly [asked: string, run: string])[] = [
 ];
 
 /**
- * The line of authorized_keys for the cluster's key. `restrict` takes everything away (terminal, agent, user rc); `port-forwarding` gives
- * back streams to sockets and, for trying other nodes through this one, TCP. Any other command is refused.
+ * Builds the authorized_keys line for the cluster's key. `restrict` disables all features (terminal, agent forwarding,
+ * user rc). `port-forwarding` re-enables socket forwarding, and TCP forwarding for probing other nodes through this
+ * one. Commands that are not listed above are rejected.
  */
 export function authorizedKeysLine(publicKey: string): string {
   const cases = COMMANDS.map(([asked, run]) => `'${asked}') ${run} ;;`).join(" ");
@@ -28,7 +33,10 @@ export function authorizedKeysLine(publicKey: string): string {
   return `restrict,port-forwarding,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} davit\n`;
 }
 
-/** sshd must be able to read it as davit, and davit must not be able to write it: hence root's, and readable. */
+/**
+ * Creates the user and writes its authorized_keys file. The file is owned by root and world-readable, because sshd must
+ * read it as `davit`, but `davit` must not be able to change it.
+ */
 const SCRIPT = `set -eu
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 getent group ${USER} >/dev/null || groupadd --system ${USER}
@@ -42,7 +50,7 @@ chmod 0644 "$2.part"
 mv -f "$2.part" "$2"
 if command -v restorecon >/dev/null; then restorecon -R "$dir"; fi`;
 
-/** Makes sure that the cluster's key logs in as davit. */
+/** Ensures that the cluster's key can log in as the user `davit`. */
 export async function ensureAccess(
   shell: HostCommands,
   facts: HostFacts,
@@ -66,7 +74,10 @@ export async function ensureAccess(
   return { value: undefined, message: `created the user ${USER}, for logins with the cluster's key` };
 }
 
-/** The first place where sshd looks for davit's keys; sshd_config(5): %u is the user, %h the home, a relative path is in the home. */
+/**
+ * Returns the path of the authorized_keys file that sshd reads for the user `davit`. As in sshd_config(5), %u is the
+ * user, %h is the home directory, and a relative path is relative to the home directory.
+ */
 export function authorizedKeysPath(facts: HostFacts): string {
   const files = facts.sshd["authorizedkeysfile"] ?? [];
   const first = files.includes(".ssh/authorized_keys") ? ".ssh/authorized_keys" : (files[0] ?? ".ssh/authorized_keys");

@@ -1,4 +1,5 @@
-// Steps: the agent's binary, its files and its unit, until it answers. The binary travels compressed while packages are installed.
+// Join steps that install the agent: upload its binary, write its configuration and unit files, and start it. The
+// binary is uploaded compressed, in parallel with the package installation.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -26,20 +27,23 @@ import {
 import type { StepOutcome } from "./steps.ts";
 import { AGENT_UNIT, SESSIONS_DROP_IN } from "./units.ts";
 
-/** An agent that hangs while it starts is given up after a minute, and the one before it started again. */
+/**
+ * Long enough for a rollback: an agent that hangs during startup times out after a minute, and the previous binary is
+ * then started again.
+ */
 const START_TIMEOUT_MS = 180_000;
 
-/** Between two notes on an upload. */
+/** Minimum interval between progress messages during an upload. */
 const NOTE_EVERY_MS = 1_000;
 
 export type UploadTelling = {
-  /** Says how far it is. */
+  /** Reports a progress message. */
   readonly note: (message: string) => void;
   /** A clock for durations, in milliseconds. */
   readonly nowMs: () => number;
 };
 
-/** Puts the binary there unless it is there already. True if it did. */
+/** Uploads the agent binary unless the host already has it. The outcome's value is true if it was uploaded. */
 export async function ensureBinary(
   shell: HostCommands,
   installedSha256: string,
@@ -77,15 +81,15 @@ export type AgentConfig = {
   readonly clusterId: string;
   readonly nodeId: string;
   readonly nodeName: string;
-  /** The removed node that the host was. */
+  /** The previous node ID, if the host was a node that has since been removed. */
   readonly formerId?: string;
-  /** Public JWK texts. */
+  /** The token issuer's public keys, as JWK JSON. */
   readonly issuerKeys: readonly string[];
 };
 
 type HostFile = { readonly path: string; readonly mode: number; readonly content: string };
 
-/** Files of a node, in the order in which they are written. */
+/** Returns the files to write on a node, in write order. */
 export function agentFiles(config: AgentConfig): readonly HostFile[] {
   const { clusterId, nodeId, nodeName, formerId } = config;
   const former = formerId === undefined ? {} : { formerId };
@@ -101,7 +105,7 @@ export function agentFiles(config: AgentConfig): readonly HostFile[] {
   ];
 }
 
-/** What is the same on every node. */
+/** Files that are identical on every node. */
 const COMMON_FILES: readonly HostFile[] = [
   { path: UNIT_FILE, mode: 0o644, content: AGENT_UNIT },
   { path: SESSIONS_FILE, mode: 0o644, content: SESSIONS_DROP_IN },
@@ -110,7 +114,10 @@ const COMMON_FILES: readonly HostFile[] = [
   { path: REMOVAL_SOCKET_FILE, mode: 0o644, content: REMOVAL_SOCKET_UNIT },
 ];
 
-/** Reads "path", "mode" and a base64 text per line from standard input; says which files it changed. */
+/**
+ * Writes the files given on standard input, one per line: path, mode and base64 content. Prints the paths of the files
+ * that changed.
+ */
 const WRITE_SCRIPT = `set -eu
 umask 022
 mkdir -p ${CONFIG_DIR} ${AGENT_DIR}
@@ -131,7 +138,7 @@ rm -f ${CONFIG_DIR}/.keygen.part`;
 
 export type Configured = { readonly agentKey: string; readonly changed: readonly string[] };
 
-/** Writes the files that differ, makes the agent's key if there is none, and gives its public half. */
+/** Writes the files that differ, generates the agent's key pair if it is missing, and returns the public key. */
 export async function ensureFiles(shell: HostCommands, config: AgentConfig): Promise<StepOutcome<Configured>> {
   const stdin = inputOf(agentFiles(config));
   const result = await shell.exec(["sh", "-c", WRITE_AND_KEYGEN_SCRIPT], { root: true, stdin });
@@ -155,7 +162,7 @@ export async function ensureFiles(shell: HostCommands, config: AgentConfig): Pro
   return { value: { agentKey, changed }, message, skipped: changed.length === 0 };
 }
 
-/** Brings the files that are the same on every node to this version's. Gives the paths of those that changed. */
+/** Updates the files that are identical on every node to this davit version. Returns the paths that changed. */
 export async function ensureCommonFiles(shell: HostCommands): Promise<StepOutcome<readonly string[]>> {
   const result = await shell.exec(["sh", "-c", WRITE_SCRIPT], { root: true, stdin: inputOf(COMMON_FILES) });
   if (result.exitCode !== 0)
@@ -168,7 +175,7 @@ export async function ensureCommonFiles(shell: HostCommands): Promise<StepOutcom
   return { value: changed, message, skipped: changed.length === 0 };
 }
 
-/** The folders are enough to find them. */
+/** Names only the folders, which is enough to find the files. */
 function describeChanged(paths: readonly string[]): string {
   const folders = new Set(paths.map((path) => path.slice(0, path.lastIndexOf("/"))));
   return `wrote ${paths.length === 1 ? "1 file" : `${paths.length} files`} in ${[...folders].join(", ")}`;
@@ -194,7 +201,7 @@ function isPublicJwk(text: string): boolean {
   }
 }
 
-/** "$1": start or restart. A new agent that does not start gives its place back to the one before it. */
+/** "$1" is `start` or `restart`. If the new agent fails to start, the previous binary is restored and restarted. */
 const START_SCRIPT = `systemctl daemon-reload && systemctl enable --quiet --no-reload ${UNIT} davit-remove.socket || exit 1
 systemctl "$1" davit-remove.socket
 if systemctl "$1" ${UNIT}; then rm -f ${AGENT_BINARY}.previous; exit 0; fi
@@ -205,8 +212,9 @@ echo "the new agent did not start, so the one before it runs again" >&2
 exit 1`;
 
 /**
- * Enables the unit, and starts it, or restarts it if what it runs from has changed. Resolves once the agent said that it is ready.
- * `isAgents`: the shell is the agent's own and ends with it, so this resolves before the restart.
+ * Enables the agent's unit and starts it, or restarts it if its binary or files changed. Resolves when the agent
+ * reports that it is ready. If the shell runs inside the agent, a restart would kill it, so the script runs detached
+ * and this resolves before the restart.
  */
 export async function ensureRunning(
   shell: HostCommands,

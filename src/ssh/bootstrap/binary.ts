@@ -1,5 +1,5 @@
-// Puts a davit binary on a host: an agent's, or the coordinator's own. It is whole and runs before it takes the place of another one, which
-// stays beside it as `<path>.previous`.
+// Uploads a davit binary to a host, for an agent or for the coordinator. The upload is verified by hash and by a test
+// run before it replaces the existing binary, which is kept as `<path>.previous`.
 
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -8,9 +8,9 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 
 export type Binary = {
-  /** gzip of the binary. */
+  /** The gzip-compressed binary. */
   readonly gz: Uint8Array;
-  /** Lower-case hex of the binary itself, unpacked. */
+  /** SHA-256 of the uncompressed binary, in lower-case hex. */
   readonly sha256: string;
 };
 
@@ -20,20 +20,25 @@ export async function hashOfFile(path: string): Promise<string> {
   return hash.digest("hex");
 }
 
-/** A binary that is packed when a host needs it, and not before. */
+/** A binary that is compressed lazily, when a host needs it. */
 export type PackableBinary = {
-  /** Lower-case hex of the binary itself, unpacked. */
+  /** SHA-256 of the uncompressed binary, in lower-case hex. */
   readonly sha256: string;
-  /** Gives its gzip. */
+  /** Returns the gzip-compressed binary. */
   readonly pack: () => Promise<Uint8Array>;
 };
 
-/** Each part is packed at once, some 20 ms: heartbeats do not wait longer for the coordinator. */
+/**
+ * Each chunk is compressed synchronously, in about 20 ms. The size limits how long the coordinator delays heartbeats.
+ */
 const PART_BYTES = 1024 * 1024;
-/** Of libdeflate: a fifth smaller than the fastest level of zlib, for half as much time again. */
+/** A libdeflate level. Compared with zlib's fastest level, the output is 20% smaller and takes 50% longer. */
 const LEVEL = 6;
 
-/** A file as gzip, in parts that `gzip -d` puts together. `hash` is given what was read. */
+/**
+ * Compresses a file as a series of gzip members, which `gzip -d` concatenates. Updates `hash` with the uncompressed
+ * data.
+ */
 export async function* gzipParts(path: string, hash: Hash): AsyncGenerator<Uint8Array> {
   for await (const chunk of createReadStream(path, { highWaterMark: PART_BYTES })) {
     const part = chunk as Uint8Array<ArrayBuffer>;
@@ -42,17 +47,20 @@ export async function* gzipParts(path: string, hash: Hash): AsyncGenerator<Uint8
   }
 }
 
-/** Reads a binary for an upload. */
+/** Compresses and hashes a binary for an upload. */
 export async function packBinary(path: string): Promise<Binary> {
   const hash = createHash("sha256");
   const gz = Buffer.concat(await Array.fromAsync(gzipParts(path, hash)));
   return { gz, sha256: hash.digest("hex") };
 }
 
-/** Some 60 MB over a slow line. */
+/** Allows for about 60 MB over a slow connection. */
 const UPLOAD_TIMEOUT_MS = 15 * 60_000;
 
-/** "$1": path, "$2": hash, "$3": what tries whether it runs here. Reads the packed binary from standard input. */
+/**
+ * Reads the compressed binary from standard input. "$1": target path, "$2": expected hash, "$3": the argument for a
+ * test run, or empty to skip it.
+ */
 const UPLOAD_SCRIPT = `set -eu
 mkdir -p "$(dirname "$1")"
 new=$1.$$.part
@@ -69,13 +77,13 @@ if command -v restorecon >/dev/null; then restorecon "$1"; fi
 trap - EXIT`;
 
 type UploadOptions = {
-  /** False: it is for other machines and cannot be tried here. */
+  /** False if the binary is meant for other machines, so that it cannot be test-run on this host. */
   readonly isForHost?: boolean;
-  /** Called with the number of bytes that are on their way. */
+  /** Called with the number of bytes sent so far. */
   readonly onSent?: (bytes: number) => void;
 };
 
-/** Uploads and replaces. Rejects with `bootstrap_failed`. */
+/** Uploads a binary and replaces the file at `path` with it. Rejects with `bootstrap_failed`. */
 export async function uploadBinary(
   shell: HostCommands,
   path: string,

@@ -1,8 +1,9 @@
-// Plans how a host gets its container engine: used as it is, started, or installed from the host's own package manager. Pure.
+// Decides whether Docker on a host is used as it is, started, or installed with the host's package manager. Has no side
+// effects.
 
 import type { HostFacts } from "./facts.ts";
 
-/** Docker 20.10: the first with all that davit asks of it. */
+/** The API version of Docker 20.10, the first release with all features that davit needs. */
 export const minimumApiVersion = "1.41";
 
 export type EnginePlan =
@@ -12,11 +13,11 @@ export type EnginePlan =
       readonly kind: "install";
       readonly with: "apt" | "dnf";
       readonly packages: readonly string[];
-      /** The lists are missing, and come first. */ readonly refresh: boolean;
+      /** True if the package lists are missing and must be refreshed first. */ readonly refresh: boolean;
     }
   | { readonly kind: "impossible"; readonly message: string; readonly wayOut: string };
 
-/** What to do on a host with these facts. */
+/** Decides how to get a running Docker on a host with these facts. */
 export function planEngine(facts: HostFacts): EnginePlan {
   const { docker } = facts;
   if (docker.installed)
@@ -36,14 +37,17 @@ export function planEngine(facts: HostFacts): EnginePlan {
   };
 }
 
-/** Recommended packages are left out, so what containers need of them is named: certificates to pull, the parser where AppArmor is on. */
+/**
+ * Recommended packages are not installed, so the necessary ones are listed explicitly: CA certificates for pulling
+ * images, and the AppArmor parser if AppArmor is enabled.
+ */
 function aptPackages(facts: HostFacts): readonly string[] {
   const client = facts.os.id === "debian" && Number.parseInt(facts.os.version, 10) >= 13 ? ["docker-cli"] : [];
   const appArmor = facts.appArmor.enabled && !facts.appArmor.parser ? ["apparmor"] : [];
   return ["docker.io", ...client, "iptables", "ca-certificates", ...appArmor];
 }
 
-/** Fedora has Moby of its own; Rocky and Alma have it only with Docker's repository. */
+/** Fedora packages Moby itself. Rocky Linux and AlmaLinux need Docker's repository. */
 function planDnf(facts: HostFacts): EnginePlan {
   const offered = new Set(facts.candidates);
   const client = offered.has("docker-cli") ? ["docker-cli"] : [];
@@ -64,15 +68,15 @@ function planDnf(facts: HostFacts): EnginePlan {
   };
 }
 
-/** Packages to install, of the engine or of anything else. */
+/** Packages to install, for Docker or for other tools. */
 export type Installation = Pick<Extract<EnginePlan, { kind: "install" }>, "with" | "packages" | "refresh">;
 
-/** The command that refreshes the package lists; undefined where installing does it itself. */
+/** Returns the command that refreshes the package lists, or undefined if the install command refreshes them. */
 export function refreshArgv(plan: Pick<Installation, "with">): readonly string[] | undefined {
   return plan.with === "apt" ? ["apt-get", "-q", "-o", "Acquire::Retries=3", "update"] : undefined;
 }
 
-/** The command that installs. A lock that another process takes in between is waited for. */
+/** Returns the install command. It waits if another process holds the package manager's lock. */
 export function installArgv(plan: Pick<Installation, "with" | "packages">): readonly string[] {
   if (plan.with === "dnf") return ["dnf", "-y", "--setopt=install_weak_deps=False", "install", ...plan.packages];
   const options =
@@ -81,8 +85,9 @@ export function installArgv(plan: Pick<Installation, "with" | "packages">): read
 }
 
 /**
- * For `sh`: writes the engine's settings where davit installs it, so that containers outlive the daemon's restarts and logs end somewhere. What the
- * package's own options set already is left out: Docker does not start when a flag and the file say the same thing. `root` is for tests.
+ * Returns an `sh` script that writes daemon.json on hosts where davit installs Docker. It enables live-restore, so that
+ * containers survive daemon restarts, and log rotation. Options that the package already passes as flags are omitted,
+ * because Docker does not start if both a flag and the file set an option. `root` is a path prefix for tests.
  */
 export function settingsScript(root = ""): string {
   const sources = [

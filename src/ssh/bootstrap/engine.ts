@@ -1,5 +1,6 @@
-// Step: the container engine. One that is there is used as it is; else it comes from the host's own package manager. The installation goes
-// on by itself if the connection is cut: packages that are half unpacked help nobody, and the next run waits for it and goes on from there.
+// Join step: uses the host's Docker if there is one, and otherwise installs it with the host's package manager. The
+// installation runs detached, so that a lost connection does not leave half-unpacked packages. The next join waits for
+// it and then continues.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { assertNever } from "../../core/model/invariant.ts";
@@ -13,10 +14,12 @@ import { ENGINE_MARKER } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
 
 const INSTALL_TIMEOUT_MS = 15 * 60_000;
-/** How long another installation on the host may take before the join gives up: unattended upgrades take some minutes. */
+/** How long the join waits for another package installation on the host. Unattended upgrades take a few minutes. */
 const LOCK_WAIT_S = 300;
 
-/** Makes sure that an engine runs, and what the network needs is there: one installation where both are missing. */
+/**
+ * Ensures that Docker is running and the network tools are installed. If both are missing, one command installs them.
+ */
 export async function ensureEngine(
   shell: HostCommands,
   facts: HostFacts,
@@ -62,7 +65,7 @@ async function startEngine(shell: HostCommands): Promise<void> {
   });
 }
 
-/** Installs packages that need nothing around them, with the host's own package manager. */
+/** Installs packages that need no further setup, with the host's package manager. */
 export async function installPackages(shell: HostCommands, plan: Installation): Promise<void> {
   await install(shell, plan, toolScript(plan), () => undefined);
 }
@@ -90,8 +93,8 @@ async function install(
 }
 
 /**
- * Runs "$1" in a session of its own, shows its output, and ends as it ended. When an earlier run of it is still going (its connection was cut),
- * it is waited for instead.
+ * Runs the script "$1" in its own session, streams its output, and exits with its exit code. If an earlier run is still
+ * active because its connection was lost, waits for that run instead.
  */
 const DETACHED_RUN = `set -u
 dir=/run/davit-bootstrap
@@ -110,19 +113,20 @@ code=$(cat "$dir/code" 2>/dev/null || echo 1)
 rm -rf "$dir"
 exit "$code"`;
 
-/** The installation of an engine, for `sh`, as root. */
+/** Returns the `sh` script that installs Docker. It must run as root. */
 export function installScript(plan: Installation): string {
   return [
     SETTINGS,
     `mkdir -p ${ENGINE_MARKER.slice(0, ENGINE_MARKER.lastIndexOf("/"))} /etc/docker`,
     `date -u +%FT%TZ > ${ENGINE_MARKER}`,
-    // apt starts the engine as it installs it; dnf brings options of the distribution's own, and starts nothing
+    // apt starts Docker during the installation, so daemon.json is written first. dnf does not start it, but installs
+    // the distribution's own options, so daemon.json is written afterwards.
     ...(plan.with === "apt" ? [settingsScript(), ...packageLines(plan)] : [...packageLines(plan), settingsScript()]),
     "systemctl is-active --quiet docker || systemctl enable --now docker",
   ].join("\n");
 }
 
-/** The same of packages that need nothing around them. */
+/** Returns the `sh` script that installs packages that need no further setup. */
 export function toolScript(plan: Installation): string {
   return [SETTINGS, ...packageLines(plan)].join("\n");
 }
@@ -138,12 +142,16 @@ function packageLines(plan: Installation): readonly string[] {
     ...(plan.with === "apt" ? [WAIT_FOR_DPKG, "dpkg --configure -a"] : []),
     ...(refresh !== undefined && plan.refresh ? [quoteArgv(refresh)] : []),
     tries,
-    // the distribution starts a unit of its own at once; davit has another, which runs while there are routes
+    // The distribution's haproxy unit starts on installation. davit uses its own unit, which runs only while there are
+    // ingress routes.
     ...(plan.packages.includes("haproxy") ? ["systemctl disable --quiet --now haproxy || true"] : []),
   ];
 }
 
-/** dpkg itself does not wait for its lock; apt does, but says less. */
+/**
+ * Waits for the dpkg lock and prints which process holds it. dpkg does not wait for the lock, and apt waits with less
+ * helpful output.
+ */
 const WAIT_FOR_DPKG = `left=${LOCK_WAIT_S}
 while holder=$(awk -v inode="$(stat -c %i /var/lib/dpkg/lock-frontend 2>/dev/null || echo none)" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) { print $5; exit } }' /proc/locks) && [ -n "$holder" ]; do
   name=$(tr '\\0' ' ' < "/proc/$holder/cmdline" 2>/dev/null | cut -c1-80)
@@ -153,7 +161,7 @@ while holder=$(awk -v inode="$(stat -c %i /var/lib/dpkg/lock-frontend 2>/dev/nul
   sleep 1
 done`;
 
-/** Cuts output into lines that are worth showing. */
+/** Splits output into lines and passes on those that show progress or errors. */
 class LineFeed {
   readonly #show: (line: string) => void;
   #rest = "";

@@ -1,4 +1,5 @@
-// Reads the answer of the preflight script into facts. Nothing is judged here: what a fact means is in judge-preflight.ts. Pure.
+// Parses the output of the preflight script into facts about a host. check-preflight.ts evaluates them. Has no side
+// effects.
 
 import { DavitError } from "../../core/model/errors.ts";
 
@@ -7,7 +8,7 @@ export type Feature = "yes" | "no" | "unknown";
 export type HostFacts = {
   readonly hostName: string;
   readonly isRoot: boolean;
-  /** The host's wall clock when it was asked, in milliseconds. */
+  /** The host's wall clock time when the script ran, in milliseconds. */
   readonly wallMs: number;
   readonly os: {
     readonly id: string;
@@ -15,7 +16,7 @@ export type HostFacts = {
     readonly version: string;
     readonly name: string;
   };
-  /** As uname says: "x86_64", "aarch64". */
+  /** The output of `uname -m`: "x86_64", "aarch64". */
   readonly machine: string;
   readonly kernel: string;
   readonly init: string;
@@ -25,16 +26,16 @@ export type HostFacts = {
   /** Free bytes by directory. */
   readonly diskFreeBytes: Readonly<Record<string, number>>;
   readonly memoryBytes: number;
-  /** "tcp/22", sorted; loopback-only ports are left out. */
+  /** Listening ports such as "tcp/22", sorted. Ports bound only to loopback are omitted. */
   readonly listening: readonly string[];
-  /** IPv4 networks on links other than davit's own. */
+  /** The host's IPv4 addresses and routes, each with its network interface. */
   readonly networks: readonly { readonly link: string; readonly cidr: string }[];
   readonly packager: "apt" | "dnf" | undefined;
   readonly dpkgAudit: string;
   readonly dpkgLockHolder: string;
-  /** Packages of the engine that the configured repositories offer. */
+  /** The Docker packages that the configured repositories offer. */
   readonly candidates: readonly string[];
-  /** `apiVersion` only where the daemon answered. */
+  /** `apiVersion` is set only if the daemon responded. */
   readonly docker: {
     readonly installed: boolean;
     readonly active: boolean;
@@ -42,33 +43,36 @@ export type HostFacts = {
     readonly apiVersion?: string;
     readonly byDavit: boolean;
   };
-  /** Programs of the network that are there: "nft", "wg". */
+  /** The installed network tools: "nft", "wg". */
   readonly tools: readonly string[];
-  /** Firewalls of the host's own that are in force: "ufw", "firewalld". */
+  /** The active host firewalls: "ufw", "firewalld". */
   readonly firewalls: readonly string[];
-  /** Effective settings of sshd for the user davit, by lower-case name; empty when it could not be asked. */
+  /** The effective sshd settings for the user `davit`, by lower-case name. Empty if they could not be read. */
   readonly sshd: Readonly<Record<string, readonly string[]>>;
   readonly userGroups: readonly string[];
-  /** AppArmor is on in the kernel; the engine then needs its parser. */
+  /**
+   * Whether AppArmor is enabled in the kernel, and whether its parser is installed. Docker needs the parser if it is
+   * enabled.
+   */
   readonly appArmor: { readonly enabled: boolean; readonly parser: boolean };
   readonly installed: {
     readonly node: string;
     readonly issuers: string;
     readonly unit: string;
     readonly unitActive: boolean;
-    /** What the agent runs from is newer than the agent: a join was cut before it restarted it. */
+    /** The agent's binary or files are newer than its process, because a join was interrupted before the restart. */
     readonly unitStale: boolean;
     readonly authorizedKeys: string;
-    /** Hex SHA-256 of the agent's binary; empty without one. */
+    /** Hex SHA-256 of the agent binary. Empty if there is no binary. */
     readonly binarySha256: string;
-    /** How many containers of davit there are, running or not, of whatever cluster. */
+    /** The number of davit containers, running or stopped, of any cluster. */
     readonly containers: number;
-    /** Somebody is logged in as davit: a coordinator is connected. */
+    /** The user `davit` has a login session, which means that a coordinator is connected. */
     readonly isDriven: boolean;
   };
 };
 
-/** Throws `ssh_failed` when the answer is cut short. */
+/** Throws `ssh_failed` if the output is truncated. */
 export function parseFacts(output: string): HostFacts {
   const sections = splitSections(output);
   if (!sections.has("end"))
@@ -122,7 +126,7 @@ export function parseFacts(output: string): HostFacts {
   };
 }
 
-/** What davit has put on the host before. */
+/** Parses the sections that describe an existing davit installation. */
 function parseInstalled(
   text: (name: string) => string,
   lines: (name: string) => readonly string[],
@@ -175,7 +179,9 @@ function parseFeatures(lines: readonly string[]): Readonly<Record<string, Featur
   );
 }
 
-/** Lines "tcp 0100007F:0016" of /proc/net: the address in hex as the CPU holds it, then the port. */
+/**
+ * Parses lines such as "tcp 0100007F:0016" from /proc/net: the hex address in the CPU's byte order, then the hex port.
+ */
 function parseListening(lines: readonly string[]): readonly string[] {
   const ports = lines.flatMap((line) => {
     const [protocol, local] = pairOf(line);
@@ -198,7 +204,7 @@ function parseDocker(lines: readonly string[]): HostFacts["docker"] {
   };
 }
 
-/** AllowUsers and the like give one line per value. */
+/** Settings such as AllowUsers have one line per value, so values are accumulated. */
 function parseSshd(lines: readonly string[]): HostFacts["sshd"] {
   const settings: Record<string, string[]> = {};
   for (const line of lines) {

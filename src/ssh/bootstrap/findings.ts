@@ -1,10 +1,10 @@
-// What the checks of a host know besides its facts, and what they report. Types only.
+// Defines the types for the preflight checks of a host: their cluster context and their findings.
 
 import type { ErrorDetail } from "../../core/model/errors.ts";
 import type { Membership } from "./leftovers.ts";
 import type { MeshSettings } from "./network-plan.ts";
 
-/** `stops`: the join must not go on. Otherwise it is told and the join goes on. */
+/** A problem found on a host. If `stops` is true, the join fails. Otherwise the finding is shown as a warning. */
 export type Finding = Pick<ErrorDetail, "kind" | "node"> & {
   readonly where: string;
   readonly stops: boolean;
@@ -15,11 +15,14 @@ export type Finding = Pick<ErrorDetail, "kind" | "node"> & {
 export type PreflightContext = Membership & {
   readonly addressPool: string;
   readonly mesh: MeshSettings;
-  /** Names of the services by the ports that every node answers on for them: "tcp/8100". */
+  /** Maps each port that is published on every node ("tcp/8100") to the name of its service. */
   readonly published: ReadonlyMap<string, string>;
-  /** What the host is joined by, and its peers reach it by: a name or an address. */
+  /** The host name or address at which other nodes reach the host. */
   readonly host: string;
-  /** The coordinator's wall clock halfway through the asking, and half of how long it took: the error of the comparison. */
+  /**
+   * The coordinator's wall clock time halfway through the preflight script. `wallErrorMs` is half of the script's
+   * duration, which is the margin of error when clocks are compared.
+   */
   readonly wallMs: number;
   readonly wallErrorMs: number;
 };

@@ -1,4 +1,4 @@
-// Step: where a node is reached through other hosts (ProxyJump), the cluster's key is let through each of them, to forward and for nothing else.
+// Join step: authorizes the cluster's key on each jump host (ProxyJump) on the way to a node, for port forwarding only.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Connection } from "../connection.ts";
@@ -8,7 +8,7 @@ import type { Steps } from "./steps.ts";
 
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
-/** Appends "$2" to the user's authorized keys unless "$1", the key itself, is in there. */
+/** Appends the line "$2" to the user's authorized_keys unless the file already contains the key "$1". */
 const SCRIPT = `set -eu
 umask 077
 mkdir -p ~/.ssh
@@ -17,7 +17,9 @@ if grep -qF "$1" ~/.ssh/authorized_keys; then echo there; exit; fi
 [ -z "$(tail -c 1 ~/.ssh/authorized_keys)" ] || echo >> ~/.ssh/authorized_keys
 printf '%s\\n' "$2" >> ~/.ssh/authorized_keys`;
 
-/** Lets the cluster's key through the hops. Without hops it is no step at all. */
+/**
+ * Authorizes the cluster's key on the jump hosts and returns them with their host keys. Runs one step per jump host.
+ */
 export async function authorizeOnHops(
   steps: Steps,
   hops: readonly Connection[],

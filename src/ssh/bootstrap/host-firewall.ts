@@ -1,4 +1,4 @@
-// Step: a way through the firewall that the host runs itself, as rules of that firewall.
+// Join step: adds rules for the cluster network to the host's own firewall (ufw or firewalld).
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";
@@ -9,7 +9,7 @@ import { FIREWALL_NAME, type MeshSettings, planFirewall, TUNNEL_PORT } from "./n
 import { STATE_DIR } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
 
-/** Opens what the network needs. Rules that are there already are no error, to ufw and to firewalld alike. */
+/** Adds the rules that the cluster network needs. Both ufw and firewalld accept rules that already exist. */
 export async function ensureFirewall(
   shell: HostShell,
   facts: HostFacts,
@@ -29,7 +29,9 @@ export async function ensureFirewall(
   return { value: undefined, message: `opened in ${plan.firewall}: ${plan.opened}` };
 }
 
-/** For the removal, in `sh`, while the mesh's files are still there: takes the rules out again. */
+/**
+ * An `sh` fragment that removes the rules when davit is uninstalled. It must run before the mesh's files are deleted.
+ */
 export const CLOSE_FIREWALL = `if command -v ufw >/dev/null; then
   ufw show added 2>/dev/null | sed -n "s/^ufw \\(.*\\) comment '${FIREWALL_NAME}'$/\\1/p" | while read -r rule; do ufw --force delete $rule >/dev/null 2>&1; done
 fi

@@ -1,5 +1,6 @@
-// The whole join of one host, as a story: connect, look, give it an engine, let the cluster in, start the agent, and wait until it answers to
-// the cluster's own key. Every step looks first and does only what is missing, so a join that was cut is run again as it is.
+// Joins one host to the cluster: connects, runs the preflight checks, installs Docker, authorizes the cluster's key,
+// starts the agent, and connects to it with that key. Every step is idempotent, so an interrupted join can be run
+// again.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
@@ -36,21 +37,21 @@ export type JoinInput = {
   readonly request: UserAccess;
   readonly clusterId: string;
   readonly nodeId: string;
-  /** The node's name, once the host has said its own: where that is taken or ill-formed, another one. */
+  /** Derives the node name from the host name. Returns a different name if the host name is taken or invalid. */
   readonly nameOf: (hostName: string) => string;
   readonly addressPool: string;
   readonly mesh: MeshSettings;
-  /** Names of the services by the ports that every node answers on for them: "tcp/8100". */
+  /** Maps each port that is published on every node ("tcp/8100") to the name of its service. */
   readonly published: ReadonlyMap<string, string>;
-  /** Where its peers reach it, if that is not where it is joined: a name or an address. */
+  /** The host name or address at which other nodes reach the host, if it differs from the SSH address. */
   readonly meshHost?: string;
-  /** Names of the cluster's nodes by id. */
+  /** The names of the cluster's nodes, by ID. */
   readonly members: ReadonlyMap<string, string>;
-  /** What the cluster remembers of removed nodes: their ids, and the volumes that their hosts may have. Absent: nothing. */
+  /** The IDs of removed nodes, and the volumes that may still be on their hosts. Absent if there are none. */
   readonly removed?: { readonly ids: ReadonlySet<string>; readonly volumes: readonly string[] };
-  /** Public JWK texts of the issuer. */
+  /** The token issuer's public keys, as JWK JSON. */
   readonly issuerKeys: readonly string[];
-  /** OpenSSH public key line and PEM. */
+  /** The cluster's SSH key pair: an OpenSSH public key line and a PEM private key. */
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: (architecture: Architecture) => Promise<PackableBinary>;
   readonly handshakeLimits: HandshakeLimits;
@@ -64,28 +65,28 @@ export type JoinInput = {
 export type JoinOutcome = {
   readonly nodeName: string;
   readonly hostKey: string;
-  /** Public JWK text. */
+  /** The agent's public key, as JWK JSON. */
   readonly agentKey: string;
-  /** The hops to pin with the node. */
+  /** The jump hosts and their host keys, to be stored with the node. */
   readonly jump: readonly PinnedHop[];
   readonly facts: HostFacts;
-  /** The removed node that the host was, if its files said so. */
+  /** The previous node ID, if the host's files show that it was a node that has since been removed. */
   readonly formerId?: string;
-  /** Whether the host has the volumes that it was asked for. */
+  /** For each volume in `JoinInput.removed`, whether the host has it. */
   readonly volumes: ReadonlyMap<string, boolean>;
 };
 
-/** From the start of the unit until a challenge comes; the unit itself said before that it is ready. */
+/** How long to wait for the agent's challenge frame. The unit has already reported that it is ready. */
 const ANSWER_TIMEOUT_MS = 15_000;
 
-/** Makes a host ready to be a node. Rejects with DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
+/** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   const steps = stepsOf(input.report, input.nowMs);
   const connection = await connectStep(steps, input.request, input.handshakeLimits);
   let upload: Connection | undefined;
   try {
     const { root, facts, formerId } = await preflightStep(steps, input, connection);
-    // a connection of its own: an upload would make everything else wait
+    // The upload uses its own connection, because it would delay all other commands.
     upload = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(upload, root.options);
     const nodeName = input.nameOf(facts.hostName);
@@ -108,7 +109,9 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   }
 }
 
-/** Waits for both, so that nothing goes on behind a failure's back, then gives both values or the first failure. */
+/**
+ * Like Promise.all, but waits until both promises have settled, so that no work continues after a failure is reported.
+ */
 async function allOrFirstFailure<A, B>(work: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
   await Promise.allSettled(work);
   return await Promise.all(work);
@@ -122,7 +125,7 @@ type Preparation = {
   readonly formerId: string | undefined;
 };
 
-/** All that the agent needs but a running engine: done while packages are installed. */
+/** Sets up the agent's user, binary and files. They do not need Docker, so this runs while packages are installed. */
 async function prepareAgent(
   steps: Steps,
   input: JoinInput,
@@ -171,14 +174,17 @@ function preflightStep(
   });
 }
 
-/** Which of these volumes the host's engine has. */
+/** Returns, for each volume name, whether the volume exists on the host. */
 async function findVolumes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, boolean>> {
   if (names.length === 0) return new Map();
   const found = await listVolumes(shell);
   return new Map(names.map((name) => [name, found.has(name)]));
 }
 
-/** Opens the control stream as the coordinator will, from outside, with the cluster's key and the pinned host keys. */
+/**
+ * Verifies the join by opening the control stream as the coordinator will: with the cluster's key and the pinned host
+ * keys.
+ */
 async function awaitAgent(
   input: JoinInput,
   hostKey: string,

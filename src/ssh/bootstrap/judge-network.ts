@@ -1,4 +1,5 @@
-// Judges what the network between nodes needs of a host: its ports, its addresses, its programs, its firewall. Pure.
+// Checks whether a host meets the requirements of the cluster network: ports, addresses, tools and firewall. Has no
+// side effects.
 
 import { isIPv6 } from "node:net";
 import type { HostFacts } from "./facts.ts";
@@ -7,7 +8,7 @@ import { OWN_LINKS } from "./leftovers.ts";
 import { planFirewall, planTools } from "./network-plan.ts";
 import { overlaps } from "./subnets.ts";
 
-/** Findings on the network, in no order. */
+/** Returns the findings of all network checks, in no particular order. */
 export function judgeNetwork(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   return [
     ...checkPool(facts, context),
@@ -20,7 +21,7 @@ export function judgeNetwork(facts: HostFacts, context: PreflightContext): reado
 }
 
 function checkPool(facts: HostFacts, context: PreflightContext): readonly Finding[] {
-  // on a host that has joined, the loopback device leads to the addresses of services
+  // On a host that has already joined, service addresses are routed to the loopback interface.
   const isOurs = (link: string): boolean => OWN_LINKS.has(link) || (link === "lo" && facts.installed.node !== "");
   const colliding = facts.networks.filter(({ link, cidr }) => !isOurs(link) && overlaps(cidr, context.addressPool));
   const seen = new Set(colliding.map(({ link, cidr }) => `${cidr} on ${link}`));
@@ -36,7 +37,7 @@ function checkPool(facts: HostFacts, context: PreflightContext): readonly Findin
   ];
 }
 
-/** A host that has the mesh already holds the port itself. */
+/** Checks that the mesh's UDP port is free. On a host that has already joined, the mesh itself uses the port. */
 function checkPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
   const isOurs = facts.networks.some(({ link }) => link === "davit-wg") || facts.installed.node !== "";
   if (mesh.encryption === "off" || isOurs || !facts.listening.includes(`udp/${mesh.port}`)) return [];
@@ -50,7 +51,10 @@ function checkPort(facts: HostFacts, { mesh }: PreflightContext): readonly Findi
   ];
 }
 
-/** As a deploy refuses a port that something on a node has. A host that is a node already keeps what its services have. */
+/**
+ * Checks that no program on the host uses a published port, as a deploy does. Hosts that are already nodes are skipped,
+ * because their services use these ports.
+ */
 function checkPublished(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
   if (facts.installed.node !== "") return [];
   return facts.listening.flatMap((listening) => {

@@ -1,5 +1,5 @@
-// Judges the facts of a host: which of them stand in the way of joining, and what to do about each. All at once, so that a host is repaired
-// once and not ten times. A table of checks; each gives findings. Pure.
+// Checks the facts of a host for problems that prevent a join, and gives a hint for each. All problems are reported
+// together, so that the user can fix them in one pass. Has no side effects.
 
 import { USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
@@ -12,18 +12,21 @@ import { type NodeFile, parseNode } from "./node-file.ts";
 type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[];
 
 const MIB = 1024 * 1024;
-/** The agent, its state and logs; images come on top, and the engine says itself when it is full. */
+/** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
 const MIN_STATE_BYTES = 512 * MIB;
-/** docker.io with containerd and runc takes some 300 MiB there, and the agent's binary 110 MiB, twice while it is replaced. */
+/**
+ * Space in /usr. docker.io with containerd and runc needs about 300 MiB. The agent binary needs 110 MiB, and twice that
+ * during an upgrade.
+ */
 const MIN_PROGRAM_BYTES = 300 * MIB;
 const ENGINE_PROGRAM_BYTES = 350 * MIB;
-/** Machines sold as "512 MB" show some 460 MiB. */
+/** Machines sold as "512 MB" report about 460 MiB. */
 const MIN_MEMORY_BYTES = 440 * MIB;
-/** Certificates of registries and log times go wrong beyond it; leases do not depend on it. */
+/** A larger clock skew breaks the validation of registry certificates and log timestamps. Leases are not affected. */
 const MAX_SKEW_MS = 60_000;
 const NOTED_SKEW_MS = 2_000;
 
-/** Everything that is wrong, what stops the join first. */
+/** Runs all checks. Findings that block the join come first, then warnings. */
 export function judgePreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const findings = CHECKS.flatMap((check) => check(facts, context));
   return [...findings.filter((finding) => finding.stops), ...findings.filter((finding) => !finding.stops)];
@@ -171,7 +174,10 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
   );
 }
 
-/** A host of a living cluster is never taken. That of a dead one is, when the user says so. */
+/**
+ * A node of another cluster cannot join. The user can take it over with --take-over, but only if no coordinator is
+ * connected to it.
+ */
 function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
   const wayOut = `first remove it from that cluster: davit node rm ${nodeName}`;
@@ -284,7 +290,7 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
   return findings;
 }
 
-/** AllowUsers patterns may be user@host; the host part cannot be judged from here. */
+/** An AllowUsers pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
 function matchesUser(pattern: string): boolean {
   const user = pattern.split("@")[0] ?? "";
   return user === "*" || user === USER;

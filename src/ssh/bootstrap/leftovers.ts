@@ -1,5 +1,6 @@
-// Step: removes what an earlier membership left on a host: its agent, containers and network. A node that was removed while its host was off
-// has them all, and they would run beside the new ones, or look like somebody else's. Volumes keep their data.
+// Join step: removes the agent, containers and network of an earlier cluster membership from a host. They remain if a
+// node was removed while its host was offline. Old containers would run next to the new ones, or be mistaken for
+// unrelated software. Volumes are kept.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";
@@ -8,30 +9,33 @@ import { parseNode } from "./node-file.ts";
 import { LEFTOVERS_SCRIPT, NOT_REMOVED } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 
-/** Links that davit makes on a node. */
+/** The network interfaces that davit creates on a node. */
 export const OWN_LINKS: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
 
 export type Membership = {
   readonly clusterId: string;
-  /** Names of the cluster's nodes by id. */
+  /** The names of the cluster's nodes, by ID. */
   readonly members: ReadonlyMap<string, string>;
-  /** Ids of removed nodes that the cluster remembers. */
+  /** The IDs of the removed nodes that the cluster has records of. */
   readonly removed?: ReadonlySet<string>;
-  /** The user says that the other davit cluster which the host belongs to is gone. */
+  /** True for --take-over: the user confirms that the host's previous cluster no longer exists. */
   readonly takesOver?: boolean;
 };
 
-/** The removed node that a host was, as davit's files there say; undefined if they name none. */
+/**
+ * Returns the host's previous node ID if its node.json names a removed node of this cluster, and undefined otherwise.
+ */
 export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Membership): string | undefined {
   const node = parseNode(installed.node);
   if (node === undefined || node.clusterId !== clusterId) return undefined;
-  // a join that was cut has written another id, and kept the one from before
+  // An interrupted join has already written a new `nodeId` and kept the previous one as `formerId`.
   return [node.nodeId, node.formerId].find((id) => id !== undefined && removed?.has(id) === true);
 }
 
 /**
- * Whether a host has things of a membership that is over. A join that was cut leaves none: its agent had no work yet. What belongs to another
- * cluster is touched only when the user said so, and never while that cluster's coordinator is connected.
+ * Returns whether a host has leftovers of an earlier membership. An interrupted join leaves none, because its agent had
+ * no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's coordinator is
+ * connected.
  */
 export function hasLeftovers(facts: HostFacts, membership: Membership): boolean {
   const node = parseNode(facts.installed.node);
@@ -41,10 +45,10 @@ export function hasLeftovers(facts: HostFacts, membership: Membership): boolean 
   return hasNetwork || facts.installed.containers > 0 || membership.removed?.has(node.nodeId) === true;
 }
 
-/** Containers get ten seconds to end, all at once; an engine that is not running is started first. */
+/** Covers starting Docker if it is stopped, and stopping all containers in parallel with a ten-second grace period. */
 const TIMEOUT_MS = 180_000;
 
-/** Rejects with `bootstrap_failed` when something stays. */
+/** Rejects with `bootstrap_failed` if anything cannot be removed. */
 export async function removeLeftovers(
   shell: HostShell,
   facts: HostFacts,

@@ -1,9 +1,9 @@
-// What a host must have for the network between nodes besides its engine: programs from its own package manager, and a way through a firewall
-// that it runs itself. Pure.
+// Plans what a host needs for the cluster network besides Docker: tools to install with its package manager, and rules
+// to add to its own firewall. Has no side effects.
 
 import type { HostFacts } from "./facts.ts";
 
-/** A program that the agent runs, and the packages that bring it. */
+/** A program that the agent runs, and its package name in apt and dnf. */
 type Tool = { readonly program: string; readonly apt: string; readonly dnf: string };
 
 const TOOLS: readonly Tool[] = [
@@ -13,7 +13,7 @@ const TOOLS: readonly Tool[] = [
   { program: "conntrack", apt: "conntrack", dnf: "conntrack-tools" },
   { program: "haproxy", apt: "haproxy", dnf: "haproxy" },
 ];
-/** Encrypts where the kernel cannot. */
+/** Userspace WireGuard, for kernels without the module. */
 const WIREGUARD_GO: Tool = { program: "wireguard-go", apt: "wireguard-go", dnf: "" };
 
 /** All programs that the preflight looks for. */
@@ -24,7 +24,7 @@ export type ToolPlan =
   | { readonly kind: "install"; readonly with: "apt" | "dnf"; readonly packages: readonly string[] }
   | { readonly kind: "impossible"; readonly message: string; readonly wayOut: string };
 
-/** Packages that are missing. Encryption by the kernel is certain only where its module was found. */
+/** Plans the installation of missing tools. wireguard-go is required unless the kernel's WireGuard module was found. */
 export function planTools(facts: HostFacts): ToolPlan {
   const needsProgram = facts.features["wireguard"] !== "yes";
   const missing = [...TOOLS, ...(needsProgram ? [WIREGUARD_GO] : [])].filter(
@@ -48,23 +48,27 @@ export function planTools(facts: HostFacts): ToolPlan {
   return { kind: "install", with: packager, packages: missing.map((tool) => tool[packager]) };
 }
 
-/** Comment of our rules in ufw, and name of our service in firewalld: the removal finds them by it. */
+/**
+ * The comment on davit's rules in ufw, and davit's service name in firewalld. Uninstalling finds the rules by this
+ * name.
+ */
 export const FIREWALL_NAME = "davit-mesh";
 
-/** Of the cluster: how its nodes talk to each other. */
+/** The cluster-wide settings for connections between nodes. */
 export type MeshSettings = { readonly port: number; readonly encryption: "wireguard" | "off" };
 
 export type FirewallPlan = {
   /** "ufw", "firewalld" */
   readonly firewall: string;
-  /** What is opened, in words. */
+  /** A description of the rules, for the user. */
   readonly opened: string;
   readonly commands: readonly (readonly string[])[];
 };
 
 /**
- * Rules of the host's own firewall, so that they stand in its own lists and survive its reloads: the mesh's port from anywhere; from the
- * mesh's links all, which are filtered by davit's own rules; names from the bridge. Undefined where no firewall is active.
+ * Plans rules for the host's own firewall, so that they appear in its listings and survive its reloads. They allow the
+ * mesh port from anywhere, all traffic on the mesh interfaces (davit's own rules filter it), and DNS from the bridge.
+ * Returns undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
   const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
@@ -82,7 +86,8 @@ export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan
     };
   }
   if (!facts.firewalls.includes("firewalld")) return undefined;
-  // the permanent rules and those in force are two lists; a reload would make them one, and take the engine's rules with it
+  // firewalld keeps runtime and permanent rules separately, so both are changed. A reload would sync them, but would
+  // also drop Docker's rules.
   const both = (...argv: readonly string[]): readonly (readonly string[])[] => [
     ["firewall-cmd", "--quiet", ...argv],
     ["firewall-cmd", "--quiet", "--permanent", ...argv],
@@ -99,5 +104,5 @@ export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan
 
 const LINKS = ["davit-wg", "davit-vx"];
 const BRIDGE = "davit0";
-/** Without encryption the nodes' packets are the tunnel's own. */
+/** The VXLAN port. Without encryption, nodes send VXLAN packets to each other directly. */
 export const TUNNEL_PORT = 7_373;

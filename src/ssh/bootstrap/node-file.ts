@@ -1,14 +1,15 @@
-// What davit's node.json on a host says: which node of which cluster it is, or was. Pure.
+// Parses a host's node.json, which records the node and cluster that the host belongs to or used to belong to. Has no
+// side effects.
 
 export type NodeFile = {
   readonly clusterId: string;
   readonly nodeId: string;
   readonly nodeName: string;
-  /** The removed node that the host was before; only of hosts that joined again. */
+  /** The previous node ID. Set only on hosts that joined again after they were removed. */
   readonly formerId?: string;
 };
 
-/** Undefined if there is none, or if a cut left half of one. */
+/** Returns undefined if the file is missing, truncated or invalid. */
 export function parseNode(text: string): NodeFile | undefined {
   try {
     const value: unknown = JSON.parse(text);

@@ -1,5 +1,6 @@
-// The one script that asks a host everything before anything is changed: one round trip instead of thirty. It answers in sections,
-// "=== name" and then raw lines; facts.ts reads them. Every probe may fail: a missing tool gives an empty section, never an end.
+// Defines the script that collects all facts about a host before a join changes anything. One script needs one round
+// trip instead of thirty. Its output has sections ("=== name", then raw lines), which facts.ts parses. A probe that
+// fails leaves its section empty and does not abort the script.
 
 import {
   AGENT_BINARY,
@@ -14,7 +15,7 @@ import {
 } from "../paths.ts";
 import { TOOL_PROGRAMS } from "./network-plan.ts";
 
-/** Kernel features and the modules that bring them. */
+/** The kernel modules whose availability is checked. */
 const MODULES = ["overlay", "bridge", "veth", "nf_tables", "ip_tables", "vxlan", "br_netfilter", "wireguard"];
 
 const HAS_MODULE = `has_module() {
@@ -46,7 +47,7 @@ const LOCK_HOLDER = `lock_holder() {
   done
 }`;
 
-/** The whole script, for `sh`. It wants root, and tells what it can without. */
+/** The `sh` script. It should run as root; without root, some sections are incomplete. */
 export const PREFLIGHT_SCRIPT = `export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 exec 2>/dev/null
 section() { echo "=== $1"; }

@@ -1,4 +1,5 @@
-// Step: asks the host everything at once and stops the join if something is in its way, with all of it in one error.
+// Join step: collects the facts about a host and checks them. If there are blocking problems, fails with one error that
+// lists all of them.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -8,7 +9,7 @@ import { judgePreflight } from "./judge-preflight.ts";
 import { formerIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "./preflight-script.ts";
 
-/** Asks the host. `hasRoot` false: what can be known without root is still told. */
+/** Runs the preflight script on the host. If `hasRoot` is false, returns the facts that are available without root. */
 export async function gatherFacts(shell: HostCommands, hasRoot: boolean): Promise<HostFacts> {
   const result = await shell.exec(["sh", "-c", PREFLIGHT_SCRIPT], {
     root: hasRoot,
@@ -20,21 +21,21 @@ export async function gatherFacts(shell: HostCommands, hasRoot: boolean): Promis
 export type PreflightInput = {
   readonly shell: HostCommands;
   readonly context: Omit<PreflightContext, "wallMs" | "wallErrorMs">;
-  /** Faults known before, such as sudo's. */
+  /** The reasons why root access failed, such as a sudo error. They are reported together with the findings. */
   readonly also: readonly DavitError[];
   readonly wallNowMs: () => number;
-  /** Removes what an earlier membership left, before anything of it is taken for somebody else's. */
+  /** Removes the leftovers of an earlier membership, so that the checks do not mistake them for unrelated software. */
   readonly clean: (facts: HostFacts) => Promise<void>;
 };
 
 export type Preflight = {
   readonly facts: HostFacts;
   readonly notes: readonly Finding[];
-  /** The removed node that the host was, if its files say so. */
+  /** The previous node ID, if the host's files show that it was a node that has since been removed. */
   readonly formerId: string | undefined;
 };
 
-/** Gathers facts and judges them. Gives the facts and what is only to be told. */
+/** Collects and checks the facts. Returns them with the warnings, or rejects with `preflight_failed`. */
 export async function preflight(input: PreflightInput): Promise<Preflight> {
   const { shell, context, also, clean } = input;
   const first = await ask(input);
@@ -61,7 +62,9 @@ export async function preflight(input: PreflightInput): Promise<Preflight> {
   );
 }
 
-/** The facts, and what they are compared with: the coordinator's clock halfway through the asking. */
+/**
+ * Collects the facts, and takes the coordinator's time halfway through the script for comparison with the host's clock.
+ */
 async function ask({
   shell,
   also,

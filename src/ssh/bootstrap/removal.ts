@@ -1,5 +1,6 @@
-// What takes davit away from a host: a script that was put there at the join, run as root by systemd when the user davit writes into a FIFO.
-// So `node rm` needs the cluster's key only (no sudo, no user's key), and works when the agent does not. Texts and argv; runs nothing. Pure.
+// Defines the scripts and systemd units that uninstall davit from a host. The join installs the removal script, and
+// systemd runs it as root when the user `davit` writes to a FIFO. `davit node rm` therefore needs only the cluster's
+// key, not sudo or the user's key, and works even if the agent is down.
 
 import {
   AGENT_BINARY,
@@ -23,13 +24,13 @@ export const REMOVAL_SOCKET_FILE = "/etc/systemd/system/davit-remove.socket";
 const FIFO = "/run/davit-remove.fifo";
 const LOG = "/run/davit-remove.log";
 
-/** What is asked for: volumes are kept unless they are to go as well. */
+/** Whether uninstalling keeps or deletes the volumes. */
 export type RemovalMode = "keep-volumes" | "with-volumes";
 export const REMOVAL_MODES: readonly RemovalMode[] = ["keep-volumes", "with-volumes"];
 
-/** How the line of the log begins that names volumes whose data was deleted. */
+/** The prefix of the log line that lists the deleted volumes. */
 export const REMOVED_VOLUMES = "removed the volumes:";
-/** Last lines of the log: how it ended. */
+/** The last line of the log is one of these two: success or failure. */
 export const REMOVED = "davit: removed";
 export const NOT_REMOVED = "davit: not removed";
 
@@ -40,7 +41,7 @@ failed=
 try() { "$@" >/dev/null || { failed=1; echo "could not run: $*"; }; }
 cluster=$(sed -n 's/.*"clusterId" *: *"\\([0-9a-z]*\\)".*/\\1/p' ${NODE_FILE} 2>/dev/null)`;
 
-/** "$1": keep-volumes or with-volumes. */
+/** Stops the agent and removes the containers, firewall rules and network. "$1": keep-volumes or with-volumes. */
 const STOP = `if [ -e ${UNIT_FILE} ]; then
   try systemctl disable --quiet --now ${UNIT}
   echo "stopped the agent"
@@ -69,7 +70,7 @@ if [ -x ${AGENT_BINARY} ]; then
 fi
 if [ -n "$failed" ]; then echo "${NOT_REMOVED}"; exit 1; fi`;
 
-/** Removes everything that the join put on the host. Steps that find nothing to do are no error: a second run finishes the first. */
+/** Removes everything that the join installed. It is idempotent, so a second run completes an interrupted one. */
 export const REMOVAL_SCRIPT = `#!/bin/sh
 # Takes davit away from this host. "$1": keep-volumes or with-volumes. Docker stays.
 ${PREPARE}
@@ -90,8 +91,9 @@ echo "${REMOVED}"
 `;
 
 /**
- * For a join, as root: what an earlier membership left goes, and the program stays for the new one. "$2": own or foreign. node.json stays on a host
- * of the same cluster until the join writes its own: if the join is cut, the next one still knows which node the host was.
+ * Runs as root during a join. Removes the leftovers of an earlier membership, but keeps the agent binary. "$2": own or
+ * foreign. On a host of the same cluster, node.json is kept until the join overwrites it, so that a retry after an
+ * interrupted join still finds the previous node ID.
  */
 export const LEFTOVERS_SCRIPT = `${PREPARE}
 if command -v docker >/dev/null && ! docker version >/dev/null 2>&1; then systemctl start docker 2>/dev/null; fi
@@ -126,7 +128,10 @@ StandardError=inherit
 ExecStart=/bin/sh -c 'read -r mode <&3 && exec ${REMOVAL_PROGRAM} "$mode"'
 `;
 
-/** What the cluster's key asks for to have the host cleaned, and what sshd's forced command then runs: it waits for the end, and tells all. */
+/**
+ * Returns the command that the coordinator requests to uninstall davit, and the command that sshd's forced command runs
+ * for it. The latter waits until the removal ends and prints its log.
+ */
 export function removalRequest(mode: RemovalMode): { readonly asked: readonly string[]; readonly run: string } {
   const wait = `n=0; sleep 1; until grep -qs '^davit: ' ${LOG} || [ $n -ge 600 ]; do sleep 0.2; n=$((n + 1)); done; cat ${LOG}`;
   return {

@@ -1,4 +1,5 @@
-// Takes davit away from a host: asks the removal unit that the join put there, with the cluster's key, and tells what it said.
+// Uninstalls davit from a host. Triggers the removal unit that the join installed, using the cluster's key, and reports
+// its output.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -6,7 +7,7 @@ import { NOT_REMOVED, REMOVED, REMOVED_VOLUMES, type RemovalMode, removalRequest
 import { type StepProgress, stepsOf } from "./steps.ts";
 
 export type RemoveInput = {
-  /** As the user davit, such as NodeLinks gives. */
+  /** A shell of the user `davit`, such as the one from NodeLinks. */
   readonly shell: HostCommands;
   readonly mode: RemovalMode;
   /** A clock for durations, in milliseconds. */
@@ -14,12 +15,12 @@ export type RemoveInput = {
   readonly report: (progress: StepProgress) => void;
 };
 
-/** Containers get ten seconds to end, all at once; the engine may take its time with many. */
+/** Containers are stopped in parallel with a ten-second grace period, but Docker can be slow if there are many. */
 const REMOVAL_TIMEOUT_MS = 180_000;
 
 /**
- * Resolves once nothing of davit is left on the host; volumes are kept unless asked, Docker always. Gives the names of volumes whose data was
- * deleted. Rejects with `bootstrap_failed`.
+ * Resolves when davit is completely uninstalled, with the names of the deleted volumes. Volumes are deleted only if
+ * `mode` requests it, and Docker is always kept. Rejects with `bootstrap_failed`.
  */
 export async function removeHost(input: RemoveInput): Promise<readonly string[]> {
   const { shell, mode } = input;

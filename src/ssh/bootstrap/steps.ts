@@ -1,4 +1,5 @@
-// The steps of a bootstrap as they are told: started, then done or skipped or failed, each with a sentence and its time.
+// Runs bootstrap steps and reports their progress: started, then done, skipped or failed, each with a message and the
+// elapsed time.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 
@@ -9,7 +10,7 @@ export type StepProgress = {
   readonly elapsedMs: number;
 };
 
-/** What a step did. `skipped`: all was there already. */
+/** The result of a step. `skipped` means that there was nothing to do. */
 export type StepOutcome<Value> = {
   readonly value: Value;
   readonly message: string;
@@ -17,7 +18,7 @@ export type StepOutcome<Value> = {
 };
 
 export type Steps = {
-  /** Runs a step and tells of it. `note` says what goes on in between. */
+  /** Runs a step and reports its start and end. The step calls `note` to report progress in between. */
   run<Value>(
     step: string,
     intent: string,
@@ -25,7 +26,10 @@ export type Steps = {
   ): Promise<Value>;
 };
 
-/** `nowMs` is a clock for durations. Errors that are not DavitErrors become `bootstrap_failed` with the step's name. */
+/**
+ * `nowMs` is a clock for durations. Errors other than DavitError are wrapped as `bootstrap_failed` with the step's
+ * name.
+ */
 export function stepsOf(report: (progress: StepProgress) => void, nowMs: () => number): Steps {
   return {
     async run(step, intent, work) {

@@ -1,8 +1,11 @@
-// IPv4 networks in CIDR form, as far as a collision with the cluster's address pool needs them. Pure.
+// Checks IPv4 CIDR networks for overlap, to detect conflicts with the cluster's address pool. Has no side effects.
 
 type Range = { readonly from: number; readonly to: number };
 
-/** Whether two networks share an address. A text that is no IPv4 network shares none; a bare address is a network of one. */
+/**
+ * Returns whether two networks overlap. An invalid network overlaps nothing, and an address without a prefix length
+ * counts as /32.
+ */
 export function overlaps(left: string, right: string): boolean {
   const a = rangeOf(left);
   const b = rangeOf(right);

@@ -1,12 +1,13 @@
-// The agent's systemd unit, and what login sessions need to know of it. Pure.
+// Defines the agent's systemd unit, and a drop-in that orders the shutdown of login sessions after it.
 
 import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, UNIT, USER } from "../paths.ts";
 
 /**
- * /run/davit is kept over restarts of the agent: the rest of its lease is in there. Containers are the engine's, so they outlive the unit.
- * An agent that hangs is restarted by the watchdog, however often; when memory runs out, a container goes first. Only the agent itself is told to
- * end: it still runs programs of the host then, to ask whether that shuts down, and to move tasks away.
- * The agent mostly waits: the runtime's optimising compilers, and an allocator that tidies up after each wake, cost more than they save.
+ * /run/davit is preserved across agent restarts, because it stores the remaining lease time. Containers belong to
+ * Docker, so they outlive the unit. The watchdog restarts a hung agent, with no limit on restarts. The OOM killer picks
+ * containers before the agent. Only the main process receives SIGTERM, because it still runs host programs to detect a
+ * host shutdown and to move tasks away. The agent is mostly idle, so the optimising JIT is disabled and the allocator
+ * purges memory less often: both cost more than they save.
  */
 export const AGENT_UNIT = `[Unit]
 Description=davit agent
@@ -41,7 +42,8 @@ WantedBy=multi-user.target
 `;
 
 /**
- * When the host shuts down, sessions end after the agent: the coordinator's connection is in one, and moves tasks away over it until then.
+ * Makes login sessions stop after the agent during a host shutdown. The coordinator's connection runs in such a session
+ * and is needed to move tasks away.
  */
 export const SESSIONS_DROP_IN = `# Written by davit.
 [Unit]

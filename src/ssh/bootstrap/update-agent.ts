@@ -1,4 +1,5 @@
-// Brings another version of davit to a host that is a node already: its files, its binary, and a restart of the agent. Containers go on.
+// Installs another davit version on an existing node: updates the agent's files and binary, and restarts it. Containers
+// keep running.
 
 import type { NodeLogin } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -16,19 +17,22 @@ import { type StepProgress, stepsOf } from "./steps.ts";
 import { JOIN_TIMEOUTS, openRootShell } from "./user-connection.ts";
 
 export type UpdateInput = {
-  /** Reaches root on the node. */
+  /** A shell with root access to the node. */
   readonly shell: HostCommands;
-  /** The shell is the agent's own: it ends when the agent restarts. */
+  /** True if the shell runs inside the agent, so that restarting the agent kills it. */
   readonly isAgents: boolean;
   readonly binaryFor: (architecture: Architecture) => Promise<PackableBinary>;
-  /** OpenSSH public key line of the cluster. */
+  /** The cluster's public key, as an OpenSSH line. */
   readonly clusterKey: string;
   /** A clock for durations, in milliseconds. */
   readonly nowMs: () => number;
   readonly report: (progress: StepProgress) => void;
 };
 
-/** Whether the agent was restarted, and the hash of the binary that it is to run. Rejects with `ssh_failed` or `bootstrap_failed`. */
+/**
+ * Returns whether the agent was restarted, and the hash of the binary that it should now run. Rejects with `ssh_failed`
+ * or `bootstrap_failed`.
+ */
 export async function updateAgent(
   input: UpdateInput,
 ): Promise<{ readonly isRestarted: boolean; readonly sha256: string }> {
@@ -53,7 +57,10 @@ export async function updateAgent(
   return { isRestarted, sha256: binary.sha256 };
 }
 
-/** Logs in to a node as a user who reaches root there. The way and the host keys are those that the node was joined with. */
+/**
+ * Logs in to a node as a user with root access. Uses the jump hosts and host keys that were stored when the node
+ * joined.
+ */
 export async function openNodeAsRoot(
   node: Pick<Node, "address" | "hostKey" | "jump">,
   login: NodeLogin,

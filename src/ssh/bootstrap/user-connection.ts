@@ -1,4 +1,5 @@
-// The connection of a join: with the user's own keys, through the user's own hops, as root or through sudo.
+// Opens the SSH connection for a join, with the user's own keys and jump hosts, and gets root access directly or
+// through sudo.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import type { DavitError } from "../../core/model/errors.ts";
@@ -10,15 +11,15 @@ import { findRootAccess } from "../root-access.ts";
 import { showTarget } from "../target.ts";
 import type { Steps } from "./steps.ts";
 
-/** Whom to connect to and with what; a JoinRequest is one. */
+/** The fields of a JoinRequest that are needed to connect. */
 export type UserAccess = Omit<JoinRequest, "name" | "labels">;
 
-/** A user waits for it: longer than the coordinator gives a node that it knows. */
+/** A user is waiting for the result, so these timeouts are longer than those for existing nodes. */
 export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000 } as const;
 
 /**
- * Connects with the user's keys. `like`: a connection made before, whose host keys must be shown again. No lease depends on it, so a host that is busy
- * for some seconds does not end it.
+ * Connects with the user's keys. If `previous` is given, the hosts must present the same host keys as on that
+ * connection. No lease depends on this connection, so its keep-alive tolerates a host that is busy for a few seconds.
  */
 export function connectAsUser(
   access: UserAccess,
@@ -28,7 +29,7 @@ export function connectAsUser(
   return connect(hopsOf(access, like), { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
 }
 
-/** Step: connects and says which host key is pinned. */
+/** Join step: connects and reports the fingerprint of the pinned host key. */
 export function connectStep(steps: Steps, access: UserAccess, handshakeLimits: HandshakeLimits): Promise<Connection> {
   return steps.run("connect", `connect to ${showTarget(access)}`, async () => {
     const connection = await connectAsUser(access, handshakeLimits);
@@ -36,14 +37,14 @@ export function connectStep(steps: Steps, access: UserAccess, handshakeLimits: H
   });
 }
 
-/** `problems`: why root cannot be reached; the shell then runs as the user. */
+/** `problems` lists the reasons why root access failed. In that case, the shell runs as the login user. */
 export type RootShell = {
   readonly shell: SshHostShell;
   readonly options: ShellOptions;
   readonly problems: readonly DavitError[];
 };
 
-/** A shell that reaches root as the host allows. */
+/** Opens a shell with root access, by whichever method the host allows. */
 export async function openRootShell(connection: Connection, sudoPassword: string | undefined): Promise<RootShell> {
   const root = await findRootAccess(connection, sudoPassword);
   const options = {

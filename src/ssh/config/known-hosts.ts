@@ -1,5 +1,6 @@
-// Reads OpenSSH known-hosts lines and judges a host's key by them: plain, wildcard, [host]:port and hashed entries, @revoked.
-// Format: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT". Needs no ssh2: the command line uses it too.
+// Parses OpenSSH known_hosts lines and verifies host keys against them. Supports plain, wildcard, [host]:port, hashed
+// and @revoked entries, as described in sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT". Does not import ssh2, because the CLI
+// uses it too.
 
 import { createHmac } from "node:crypto";
 import type { SshAddress } from "../../core/model/records.ts";
@@ -17,10 +18,10 @@ export type HostKeyVerdict =
   | { readonly kind: "known" }
   | { readonly kind: "unknown" }
   | { readonly kind: "revoked" }
-  /** Keys of the same type are known, and this is none of them. */
+  /** The host has known keys, but the presented key is not one of them. */
   | { readonly kind: "changed"; readonly expected: readonly string[] };
 
-/** Entries of a known-hosts file; lines that are comments, empty or not understood give none. */
+/** Parses a known_hosts file. Comments, empty lines and unrecognised lines are skipped. */
 export function parseKnownHosts(text: string): readonly KnownHost[] {
   return text.split("\n").flatMap((line) => {
     const words = line.trim().split(/\s+/);
@@ -34,13 +35,18 @@ export function parseKnownHosts(text: string): readonly KnownHost[] {
   });
 }
 
-/** The lines of `text` that say something of this address, as they are: what a client sends along instead of its whole file. */
+/**
+ * Returns the lines of `text` that match this address, unchanged. A client sends only these instead of its whole file.
+ */
 export function knownHostLinesFor(text: string, address: SshAddress): readonly string[] {
   const names = (hosts: string): boolean => namesHost(hosts, address) || namesHost(hosts, withoutPort(address));
   return text.split("\n").filter((line) => parseKnownHosts(line).some(({ hosts }) => names(hosts)));
 }
 
-/** The lines about a HostKeyAlias, written as if they were about the address: whoever judges its key knows nothing of the alias. */
+/**
+ * Returns the entries for a HostKeyAlias, rewritten to name the real address, because the code that verifies the key
+ * does not have the alias.
+ */
 export function aliasLinesFor(text: string, alias: string, address: SshAddress): readonly string[] {
   return parseKnownHosts(text)
     .filter(({ hosts }) => namesHost(hosts, { host: alias, port: DEFAULT_PORT }))
@@ -49,25 +55,29 @@ export function aliasLinesFor(text: string, alias: string, address: SshAddress):
     );
 }
 
-/** The line that makes a key known. `hostKey`: "type base64". */
+/** Formats a known_hosts line. `hostKey` has the form "type base64". */
 export function knownHostsLine(address: SshAddress, hostKey: string): string {
   return `${nameOf(address)} ${hostKey}`;
 }
 
-/** The key types known for an address, in the file's order: the handshake must ask for one of them. */
+/** Returns the known key types for an address, in file order. The handshake must request one of them. */
 export function knownKeyTypes(entries: readonly KnownHost[], address: SshAddress): readonly string[] {
   const matching = entries.filter((entry) => entry.marker === undefined && namesHost(entry.hosts, address));
   return [...new Set(matching.map((entry) => entry.keyType))];
 }
 
-/** Judges a key that a host showed. Without any known key it is unknown; with some, of whatever type, it must be one of them. */
+/**
+ * Verifies the key that a host presented. If the host has no known keys, the result is `unknown`. If it has any, of any
+ * type, the key must be one of them.
+ */
 export function judgeHostKey(entries: readonly KnownHost[], address: SshAddress, key: string): HostKeyVerdict {
   const matching = entries.filter((entry) => entry.marker !== "cert-authority" && namesHost(entry.hosts, address));
   if (matching.some((entry) => entry.marker === "revoked" && entry.key === key)) return { kind: "revoked" };
   const trusted = matching.filter((entry) => entry.marker === undefined);
   if (trusted.some((entry) => entry.key === key)) return { kind: "known" };
   if (trusted.length === 0) {
-    // as ssh: a key that is known of the host without a port is believed, and one that differs says nothing
+    // Like ssh, accept a key that is known for the host without a port, but do not treat a different key there as a
+    // mismatch.
     const isKnown = address.port !== DEFAULT_PORT && judgeHostKey(entries, withoutPort(address), key).kind === "known";
     return { kind: isKnown ? "known" : "unknown" };
   }
@@ -80,7 +90,7 @@ function withoutPort({ host }: SshAddress): SshAddress {
   return { host, port: DEFAULT_PORT };
 }
 
-/** As an address stands in the file. */
+/** Formats an address as it is written in known_hosts. */
 function nameOf({ host, port }: SshAddress): string {
   return port === DEFAULT_PORT ? host.toLowerCase() : `[${host.toLowerCase()}]:${port}`;
 }

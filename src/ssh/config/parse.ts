@@ -1,6 +1,7 @@
-// Reads an OpenSSH client configuration (ssh_config(5)) into lines and resolves it for one host, as far as davit needs it: Host, Match, HostName,
-// HostKeyAlias, User, Port, IdentityFile, IdentitiesOnly, IdentityAgent, ProxyJump, UserKnownHostsFile, GlobalKnownHostsFile, Include.
-// As in ssh, the first value found counts, and IdentityFile adds up. What would change the meaning and is not supported is an error with its line.
+// Parses an OpenSSH client configuration (ssh_config(5)) and resolves it for one host. Supports Host, Match, HostName,
+// HostKeyAlias, User, Port, IdentityFile, IdentitiesOnly, IdentityAgent, ProxyJump, UserKnownHostsFile,
+// GlobalKnownHostsFile and Include. As in ssh, the first value wins, except that IdentityFile values accumulate. An
+// unsupported directive that would affect the result is an error with its line number.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { matchesPatterns } from "./patterns.ts";
@@ -12,23 +13,23 @@ export type ConfigLine = {
   readonly line: number;
 };
 
-/** Values for one host, in ssh's own words; paths are not expanded yet. */
+/** The settings for one host, named as in ssh_config. Paths are not expanded yet. */
 export type HostSettings = {
   readonly hostName?: string;
-  /** Under which its key stands among the known hosts. */
+  /** The name under which the host's key is listed in known_hosts. */
   readonly hostKeyAlias?: string;
   readonly user?: string;
   readonly port?: number;
   readonly identityFiles: readonly string[];
   readonly identitiesOnly: boolean;
   readonly identityAgent?: string;
-  /** "none", or a list as written. */
+  /** "none", or the list of jump hosts as written in the file. */
   readonly proxyJump?: string;
   readonly userKnownHostsFiles?: readonly string[];
   readonly globalKnownHostsFiles?: readonly string[];
 };
 
-/** Cuts a file into keyword and values; quotes may hold blanks, `=` may follow the keyword. */
+/** Splits each line into a keyword and values. Quoted values may contain spaces, and `=` may follow the keyword. */
 export function parseConfigLines(text: string, file: string): readonly ConfigLine[] {
   return text.split("\n").flatMap((raw, index) => {
     const line = raw.trim();
@@ -47,15 +48,17 @@ function splitValues(text: string): readonly string[] {
   );
 }
 
-/** Gives the lines of the files that an Include names; the caller reads the disk. */
+/** Returns the parsed lines of each file that matches an Include pattern. The caller does the file access. */
 export type Includer = (pattern: string, from: string) => readonly (readonly ConfigLine[])[];
 
 const MAX_INCLUDE_DEPTH = 16;
 
-/** Whom the settings are for: the host as the user named it, and the users that Match asks about. */
+/** The connection to resolve settings for: the host as the user typed it, and the users that Match can test. */
 export type ConfigSubject = { readonly host: string; readonly user?: string; readonly localUser: string };
 
-/** The settings of `lines` for a host. Throws `not_supported` or `invalid_input`, with file and line. */
+/**
+ * Resolves the settings for a host. Throws `not_supported` or `invalid_input`, with the file and line in the message.
+ */
 export function settingsFor(subject: ConfigSubject, lines: readonly ConfigLine[], include: Includer): HostSettings {
   const collector = new Collector(subject, include);
   collector.read(lines, 0, true);
@@ -63,7 +66,10 @@ export function settingsFor(subject: ConfigSubject, lines: readonly ConfigLine[]
   return collector.settings();
 }
 
-/** Whether lines count. An error: that hangs on a condition that davit cannot judge; it is thrown only if a line matters. */
+/**
+ * Whether the current block applies. An error means that it depends on an unsupported Match criterion. The error is
+ * thrown only if the block has a relevant setting.
+ */
 type Active = boolean | DavitError;
 
 class Collector {
@@ -71,7 +77,7 @@ class Collector {
   readonly #include: Includer;
   readonly #values = new Map<string, readonly string[]>();
   readonly #identityFiles: string[] = [];
-  /** What Host patterns are compared with: the name as typed, in the final pass the real one. */
+  /** The name that Host patterns are matched against: the name as typed, or the resolved HostName in the final pass. */
   #host: string;
   #isFinal = false;
   #wantsFinal = false;
@@ -82,7 +88,10 @@ class Collector {
     this.#include = include;
   }
 
-  /** `Match final`, standard on Red Hat systems, asks for a second reading once the host's real name is known. */
+  /**
+   * Prepares the second pass over the file and returns whether it is needed. `Match final`, which is standard on Red
+   * Hat systems, requests that pass once the real host name is known.
+   */
   beginFinalPass(): boolean {
     this.#host = this.#hostName();
     this.#isFinal = true;
@@ -145,7 +154,7 @@ class Collector {
 
   #take(line: ConfigLine, active: true | DavitError): void {
     const [first] = line.values;
-    // as in ssh, whichever of the two comes first counts, also if it says none
+    // As in ssh, only the first of ProxyCommand and ProxyJump applies, even if its value is `none`.
     const keyword = line.keyword === "proxycommand" ? "proxyjump" : line.keyword;
     if (keyword !== "identityfile" && (!KEYWORDS.has(keyword) || this.#values.has(keyword))) return;
     if (active !== true) throw active;
@@ -187,7 +196,7 @@ class Collector {
   }
 }
 
-/** Criteria of Match that stand alone. */
+/** Match criteria that take no argument. */
 const WITHOUT_ARGUMENT = new Set(["all", "final", "canonical"]);
 
 function both(one: Active, other: Active): Active {

@@ -1,6 +1,9 @@
-// Patterns of OpenSSH files (ssh_config(5), "PATTERNS"): `*`, `?` and a leading `!` that excludes. Pure.
+// Matches the patterns of OpenSSH files (ssh_config(5), "PATTERNS"): `*`, `?` and a leading `!` for negation.
 
-/** Whether a text matches one pattern of `*` (any characters) and `?` (one). Other characters, brackets too, stand for themselves. */
+/**
+ * Returns whether a text matches a pattern. `*` matches any characters and `?` matches one. All other characters,
+ * including brackets, are literal.
+ */
 export function matchesPattern(pattern: string, text: string): boolean {
   const expression = pattern
     .replaceAll(/[.+^${}()|[\]\\]/g, String.raw`\$&`)
@@ -9,7 +12,7 @@ export function matchesPattern(pattern: string, text: string): boolean {
   return new RegExp(`^${expression}$`, "s").test(text);
 }
 
-/** Whether a text matches a list: at least one pattern, and none that starts with `!`. */
+/** Returns whether a text matches at least one pattern in the list and none of the negated (`!`) patterns. */
 export function matchesPatterns(patterns: readonly string[], text: string): boolean {
   const excluded = patterns.some((pattern) => pattern.startsWith("!") && matchesPattern(pattern.slice(1), text));
   return !excluded && patterns.some((pattern) => !pattern.startsWith("!") && matchesPattern(pattern, text));

@@ -1,5 +1,5 @@
-// From what a user types ("admin@web-1", "10.0.0.11:2222") to what a join needs: host, port, user, keys, hops and the known-hosts lines for each
-// of them. Reads the user's own files; imports no ssh2, so the command line stays quick.
+// Resolves a target that the user typed ("admin@web-1", "10.0.0.11:2222") to the host, port, user, keys, jump hosts and
+// known_hosts lines for a join. Reads the user's SSH files. Does not import ssh2, so that the CLI starts quickly.
 
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
@@ -19,28 +19,28 @@ export type Resolved = {
   readonly identitiesOnly: boolean;
   readonly jump: readonly SshTarget[];
   readonly knownHosts: readonly string[];
-  /** Key files that were found but could not be used, with why; to be told if the login fails. */
+  /** One message for each key file that was found but cannot be used. They are shown if the login fails. */
   readonly skippedKeys: readonly string[];
-  /** Key files with a passphrase, as they are: with it, their keys can be added to `identities`. */
+  /** Key files that are protected by a passphrase. Once unlocked, they can be added to `identities`. */
   readonly lockedKeys: readonly LockedKey[];
 };
 
 export type LockedKey = { readonly path: string; readonly text: string };
 
 export type ResolveOptions = {
-  /** Key files named on the command line: then nothing else is offered but them. */
+  /** Key files from the command line. If set, no other keys are offered. */
   readonly identityFiles?: readonly string[];
-  /** Default: ~/.ssh/config, then /etc/ssh/ssh_config. A file that was named must exist. */
+  /** Default: ~/.ssh/config, then /etc/ssh/ssh_config. An explicitly given file must exist. */
   readonly configFile?: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly home?: string;
 };
 
-/** ssh's own defaults, in its order. */
+/** ssh's default key files, in the order in which ssh tries them. */
 const DEFAULT_KEYS = ["id_rsa", "id_ecdsa", "id_ecdsa_sk", "id_ed25519", "id_ed25519_sk"];
 const MAX_HOPS = 8;
 
-/** Splits "[user@]host[:port]"; "[::1]:22" for IPv6 with a port. Throws `invalid_input`. */
+/** Parses "[user@]host[:port]". An IPv6 address with a port is written as "[::1]:22". Throws `invalid_input`. */
 export function parseTarget(text: string): {
   readonly user?: string;
   readonly host: string;
@@ -66,7 +66,7 @@ export function parseTarget(text: string): {
   return { host, ...(user === undefined ? {} : { user }), ...(port === undefined ? {} : { port }) };
 }
 
-/** One host on the way, with its settings. */
+/** The target or a jump host, with its settings. */
 type Place = {
   readonly target: SshTarget;
   readonly settings: HostSettings;
@@ -102,7 +102,7 @@ function readConfig(options: ResolveOptions, home: string): readonly ConfigLine[
   );
 }
 
-/** Each file starts outside of any Host block of the file before it. */
+/** Prepends `Host *`, so that the last Host block of the previous file does not extend into this one. */
 function resetHost(lines: readonly ConfigLine[], file: string): readonly ConfigLine[] {
   return [{ keyword: "host", values: ["*"], file, line: 0 }, ...lines];
 }
@@ -140,7 +140,10 @@ class Resolver {
     return { target, settings, paths: { home: this.#home, environment: this.#environment, tokens } };
   }
 
-  /** "a,b" means: by a to b to the host. Each hop is resolved by its own Host entries; the first one's own ProxyJump comes before it. */
+  /**
+   * Resolves the jump hosts. "a,b" connects through a, then b. Each jump host is resolved with its own Host entries,
+   * and the first one's own ProxyJump is prepended.
+   */
   hopsOf({ settings, paths }: Place, depth: number): readonly Place[] {
     if (settings.proxyJump === undefined || isNone(settings.proxyJump)) return [];
     if (depth >= MAX_HOPS)
@@ -204,12 +207,12 @@ function readKeys(named: readonly string[] | undefined, { settings, paths }: Pla
   return { texts, skipped, locked };
 }
 
-/** A key whose private half never leaves a device; its type stands in front of the public half, in either file. */
+/** Detects a FIDO security key by its `sk-` key type, which appears in both the public and the private key file. */
 function isOnDevice(text: string): boolean {
   return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(bodyOf(text)?.toString("latin1") ?? "");
 }
 
-/** PEM says so in a header; OpenSSH's own form names its cipher at the start (PROTOCOL.key). */
+/** A PEM key has an ENCRYPTED header. The OpenSSH format names its cipher at the start (PROTOCOL.key). */
 export function isEncrypted(text: string): boolean {
   if (text.includes("ENCRYPTED")) return true;
   const bytes = bodyOf(text);

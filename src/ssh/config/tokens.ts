@@ -1,5 +1,5 @@
-// What stands in paths of an OpenSSH client configuration for something else (ssh_config(5), "TOKENS" and "ENVIRONMENT VARIABLES"): `~`, `%h` and
-// `${NAME}`.
+// Expands `~`, tokens such as `%h`, and `${NAME}` in the paths of an OpenSSH client configuration. See ssh_config(5),
+// "TOKENS" and "ENVIRONMENT VARIABLES".
 
 import { createHash } from "node:crypto";
 import { hostname, userInfo } from "node:os";
@@ -8,11 +8,14 @@ import type { SshTarget } from "../target.ts";
 export type PathContext = {
   readonly home: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** By letter, as `tokensOf` gives them. */
+  /** Token values by letter, from `tokensOf`. */
   readonly tokens: Readonly<Record<string, string>>;
 };
 
-/** The tokens of one host. `typed`: the name as the user gave it; `jump`: what its ProxyJump says, or nothing. */
+/**
+ * Returns the token values for one host. `originalHost` is the name as the user typed it. `jump` is its ProxyJump
+ * value, or empty.
+ */
 export function tokensOf(
   { host, port, user }: SshTarget,
   typed: string,
@@ -37,7 +40,7 @@ export function tokensOf(
   };
 }
 
-/** The path that is meant. Undefined when it names a variable that is not set: ssh then ignores the setting. */
+/** Expands a path. Returns undefined if it uses an unset variable, in which case ssh ignores the setting. */
 export function expandPath(path: string, { home, environment, tokens }: PathContext): string | undefined {
   let isWhole = true;
   const expanded = path

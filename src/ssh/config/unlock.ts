@@ -1,12 +1,13 @@
-// Takes the passphrase off a private key in memory, so that a key file can be used without an ssh-agent. ssh2 opens the file; the key is then
-// written as ssh2 reads it without a passphrase. Imported only when a passphrase was typed.
+// Decrypts a private key in memory, so that a key file with a passphrase can be used without an ssh-agent. The result
+// is an unencrypted key in a format that ssh2 reads. This module is imported only when the user has entered a
+// passphrase.
 
 import { createPrivateKey } from "node:crypto";
 import { utils } from "ssh2";
 import { DavitError } from "../../core/model/errors.ts";
 import { renderPrivateKey } from "../key-pair.ts";
 
-/** The key's text without its passphrase. Throws `invalid_input` when the passphrase is not the right one, or the key is of no known kind. */
+/** Returns the decrypted key. Throws `invalid_input` if the passphrase is wrong or the key type is unknown. */
 export function unlockKey(path: string, text: string, passphrase: string): string {
   const parsed = utils.parseKey(text, passphrase);
   const key = Array.isArray(parsed) ? parsed[0] : parsed;

@@ -1,11 +1,11 @@
-// Services of all kinds, for texts that must be taken by nft whatever the view.
+// Generates random services for property tests which check that nft accepts the rules for any network view.
 
 import fc from "fast-check";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../src/core/model/routes.ts";
 import { endpoint, inNetworks, service } from "./views.ts";
 
-/** Services with names, networks, ports, weights and policies of all kinds, some of which may fall asleep. */
+/** Services with random names, networks, ports, weights and policies. Some of them can scale to zero. */
 export const anyServices: fc.Arbitrary<readonly ServiceRoutes[]> = fc
   .array(
     fc.record({

@@ -1,18 +1,19 @@
-// How new connections choose an endpoint: shares by weight, and the same endpoint for one client on every node.
+// Tests how the load balancing rules choose an endpoint for a new connection: randomly by weight, or the same endpoint
+// for one client on every node.
 
 import { describe, expect, test } from "vitest";
 import type { Endpoint } from "../../../src/core/model/routes.ts";
 import { choices } from "../../../workers/agent/network/firewall/balance.ts";
 import { endpoint } from "./views.ts";
 
-/** The map by which clients are led. */
+/** Returns the nftables map that routes clients to endpoints. */
 function clientMap(endpoints: readonly Endpoint[]): string {
   return choices(endpoints, "client")[0]?.target ?? "";
 }
 
 const three = [endpoint("10.210.1.10"), endpoint("10.210.2.10"), endpoint("10.210.3.10")];
 
-/** Numbers of a rendered map by what they lead to. */
+/** Groups the hash buckets of a rendered map by their endpoint. */
 function sharesOf(choice: string): ReadonlyMap<string, readonly number[]> {
   const shares = new Map<string, number[]>();
   for (const [, from, to, target = ""] of choice.matchAll(/(\d+)(?:-(\d+))? : ([\d.]+)/g)) {
@@ -23,7 +24,7 @@ function sharesOf(choice: string): ReadonlyMap<string, readonly number[]> {
   return shares;
 }
 
-/** Shares that a walk over all numbers gives, each way taking its part of what is left. */
+/** Computes each target's share of the traffic. Each rule takes its fraction of the traffic that earlier rules left. */
 function walked(ways: ReturnType<typeof choices>): ReadonlyMap<string, number> {
   const shares = new Map<string, number>();
   let left = 1;
@@ -37,8 +38,8 @@ function walked(ways: ReturnType<typeof choices>): ReadonlyMap<string, number> {
   return shares;
 }
 
-describe("at random", () => {
-  test("equal weights give equal shares, and the last way is open to all", () => {
+describe("random load balancing", () => {
+  test("random balancing gives equal shares to equal weights, and its last rule has no condition", () => {
     const ways = choices(three, "random");
     expect(ways).toEqual([
       { when: "numgen random mod 3 < 1", target: "10.210.1.10" },
@@ -48,7 +49,7 @@ describe("at random", () => {
     for (const share of walked(ways).values()) expect(share).toBeCloseTo(1 / 3);
   });
 
-  test("shares follow weights, in the smallest numbers", () => {
+  test("random balancing splits traffic by weight, with the weights reduced to the smallest integers", () => {
     const weighed = [endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })];
     const ways = choices([...weighed, endpoint("10.210.3.10", { weight: 100 })], "random", 80);
     expect(ways[0]).toEqual({ when: "numgen random mod 20 < 9", target: "10.210.1.10:80" });
@@ -58,26 +59,26 @@ describe("at random", () => {
     expect(shares.get("10.210.3.10:80")).toBeCloseTo(0.5);
   });
 
-  test("one endpoint needs no choice", () => {
+  test("a service with one endpoint gets a single unconditional rule in both balancing modes", () => {
     expect(choices([endpoint("10.210.1.10")], "random")).toEqual([{ when: "", target: "10.210.1.10" }]);
     expect(choices([endpoint("10.210.1.10")], "client", 80)).toEqual([{ when: "", target: "10.210.1.10:80" }]);
   });
 });
 
-describe("by client", () => {
-  test("a packet that finds the map emptied has another way", () => {
+describe("load balancing by client address", () => {
+  test("balancing by client has a fallback rule for packets that arrive while the map is empty", () => {
     const ways = choices(three, "client", 80);
     expect(ways).toHaveLength(2);
     expect(ways[1]?.target).toMatch(/^10[.]210[.][123][.]10:80$/);
   });
 
-  test("every number leads to an endpoint, and each endpoint has about its share", () => {
+  test("balancing by client maps all 128 hash buckets to endpoints and gives each endpoint a roughly fair share", () => {
     const shares = sharesOf(clientMap(three));
     expect([...shares.values()].flat().toSorted((a, b) => a - b)).toEqual(Array.from({ length: 128 }, (_, at) => at));
     for (const numbers of shares.values()) expect(numbers.length).toBeGreaterThan(128 / 3 / 2);
   });
 
-  test("an endpoint that goes moves its own clients only", () => {
+  test("with balancing by client, removing an endpoint moves only that endpoint's clients", () => {
     const before = sharesOf(clientMap(three));
     const after = sharesOf(clientMap(three.slice(0, 2)));
     for (const { address } of three.slice(0, 2)) {
@@ -85,7 +86,7 @@ describe("by client", () => {
     }
   });
 
-  test("a greater weight has a greater share", () => {
+  test("with balancing by client, an endpoint with a higher weight gets more hash buckets", () => {
     const shares = sharesOf(
       clientMap([endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })]),
     );

@@ -1,4 +1,4 @@
-// What is read from the kernel's table of connections, and which are ended.
+// Tests how the agent reads the kernel's connection tracking table, and which entries it deletes.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -17,7 +17,9 @@ const LISTING = [
   "conntrack v1.4.7 (conntrack-tools): 7 flow entries have been shown.",
 ].join("\n");
 
-/** Answers `conntrack -L` with the listing, and `-D` as the program does where there was nothing. */
+/**
+ * Fakes the conntrack program. `-L` prints the listing, and `-D` fails as the real program does when no entry matches.
+ */
 function fakeProgram(
   end: Partial<CommandEnd> = {},
   made: readonly string[] = [],
@@ -39,8 +41,8 @@ function fakeProgram(
   return { run, calls };
 }
 
-describe("connections", () => {
-  test("are read with who asked for what and who answers", () => {
+describe("connection tracking", () => {
+  test("a conntrack listing is parsed into protocol, state, source, destination and replying address", () => {
     expect(parseConnections(LISTING)).toHaveLength(7);
     expect(parseConnections(LISTING)[0]).toMatchObject({
       protocol: "tcp",
@@ -51,11 +53,11 @@ describe("connections", () => {
     });
   });
 
-  test("are open when they are established and come from outside of the container", async () => {
+  test("a connection counts as open when it is established and does not come from the container itself", async () => {
     expect(await new Conntrack(fakeProgram().run).openTo("10.210.1.10")).toBe(1);
   });
 
-  test("are open, too, while they are being made: what a slow program let fall comes again, to the same endpoint", async () => {
+  test("a recent TCP handshake counts as an open connection, because the client retransmits a dropped SYN to the same endpoint", async () => {
     const attempt = (state: string, leftS: number): string =>
       `tcp      6 ${leftS} ${state} src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const openWith = (line: string): Promise<number> =>
@@ -66,7 +68,7 @@ describe("connections", () => {
     expect(await openWith(attempt("SYN_RECV", 50))).toBe(1);
   });
 
-  test("are not missed when they become established while they are counted", async () => {
+  test("a connection that becomes established while connections are being counted is not missed", async () => {
     const states = ["SYN_RECV"];
     const run: HostCommand = (argv) => {
       const state = states.shift() ?? "ESTABLISHED";
@@ -77,7 +79,7 @@ describe("connections", () => {
     expect(await new Conntrack(run).openTo("10.210.1.10")).toBe(1);
   });
 
-  test("by UDP that were led to an endpoint that no door leads to are stray, others are not", () => {
+  test("an endpoint is stale when UDP connections were routed to it and no service routes to it any more", () => {
     const connections = parseConnections(LISTING);
     const here = (standing: "in" | "out") =>
       viewOf([service(1, "log", [endpoint("10.210.1.10", { standing }), endpoint("10.210.1.12")])]);
@@ -86,7 +88,7 @@ describe("connections", () => {
     expect(strayEndpoints(byUdp, here("out"))).toEqual(["10.210.1.10", "10.210.1.11"]);
   });
 
-  test("that are stray are ended, and it is no fault that one ended meanwhile", async () => {
+  test("a sweep deletes UDP connections to stale endpoints and does not fail if an entry has already expired", async () => {
     const { run, calls } = fakeProgram();
     expect(await new Conntrack(run).sweep(viewOf([]), new Set())).toEqual(["10.210.1.10", "10.210.1.11"]);
     expect(calls).toEqual([
@@ -96,7 +98,7 @@ describe("connections", () => {
     ]);
   });
 
-  test("that nobody answered choose anew where no door leads any more, and where calls are held they stay", async () => {
+  test("unanswered TCP attempts to a draining endpoint are deleted, while attempts to a ready endpoint or to the activator stay", async () => {
     const attempt = (address: string): string =>
       `tcp      6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=${address} dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const { run, calls } = fakeProgram({}, ["10.210.1.10", "10.210.1.11", "10.210.1.1"].map(attempt));
@@ -112,7 +114,7 @@ describe("connections", () => {
     ]);
   });
 
-  test("that wait at one endpoint in great number are forgotten at once", async () => {
+  test("1000 unanswered TCP attempts to one endpoint are deleted with a single conntrack command", async () => {
     const attempt = (port: number): string =>
       `tcp      6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=${port} dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=${port} mark=65536 use=1`;
     const { run, calls } = fakeProgram();
@@ -122,7 +124,7 @@ describe("connections", () => {
     expect(calls).toEqual(["conntrack -D -p tcp --state SYN_SENT --reply-src 10.210.1.10"]);
   });
 
-  test("of a thousand addresses that are gone are looked for once, and ended where there are any", async () => {
+  test("a sweep of 1000 removed addresses lists the table once and deletes entries only for addresses that have connections", async () => {
     const { run, calls } = fakeProgram();
     const gone = new Set(Array.from({ length: 1_000 }, (_, at) => `10.210.${100 + (at >> 8)}.${at & 255}`));
     const view = viewOf([service(1, "log", [endpoint("10.210.1.11")])]);
@@ -135,7 +137,7 @@ describe("connections", () => {
     ]);
   });
 
-  test("of an address that is free again are ended both ways, but for what has ended: by its ports another may have begun", async () => {
+  test("releasing an address deletes its connections in both directions, except closed ones, whose ports a new connection may have reused", async () => {
     const { run, calls } = fakeProgram();
     await new Conntrack(run).forget("10.210.1.10");
     expect(calls).toEqual([
@@ -147,13 +149,13 @@ describe("connections", () => {
     ]);
   });
 
-  test("that have all ended are left to end by themselves", async () => {
+  test("releasing an address deletes nothing when all of its connections are already closed", async () => {
     const { run, calls } = fakeProgram({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
     await new Conntrack(run).forget("10.210.1.10");
     expect(calls.filter((call) => call.includes("-D"))).toEqual([]);
   });
 
-  test("cannot be ended without the program, which is said with its way out", async () => {
+  test("releasing an address fails with an error that names the step when conntrack is not installed", async () => {
     const { run } = fakeProgram({ exitCode: 127, stderr: "spawn conntrack ENOENT" });
     await expect(new Conntrack(run).forget("10.210.1.10")).rejects.toThrow("look for connections of 10.210.1.10");
   });

@@ -1,4 +1,4 @@
-// How Docker is told to let packets through, for each way in which it keeps its firewall.
+// Tests the rules that make Docker's firewall accept davit's packets, for each of Docker's firewall backends.
 
 import { describe, expect, test } from "vitest";
 import { planEngineAccept, planEngineForget } from "../../../workers/agent/network/firewall/engine-accept.ts";
@@ -20,16 +20,16 @@ const RULE = [
   "ACCEPT",
 ];
 
-describe("an engine that keeps its rules by iptables", () => {
+describe("Docker with the iptables backend", () => {
   test.each([["iptables-nft"], ["iptables-legacy"], ["iptables"]] as const)(
-    "gets the rule where its chain is: %s",
+    "the accept rule is inserted with %s when that program has the DOCKER-USER chain",
     (program) => {
       const accept = planEngineAccept({ ...NONE, dockerUser: { [program]: EMPTY } });
       expect(accept).toEqual({ kind: "rules", commands: [[program, "-w", "5", "-I", ...RULE]] });
     },
   );
 
-  test("gets it in both backends where both have the chain, and once where iptables is another name for one", () => {
+  test("the accept rule is inserted into both iptables backends that have the chain, and not again through the iptables alias", () => {
     const accept = planEngineAccept({
       ...NONE,
       dockerUser: { "iptables-nft": EMPTY, "iptables-legacy": `${EMPTY}-A DOCKER-USER -j RETURN\n`, iptables: EMPTY },
@@ -38,12 +38,12 @@ describe("an engine that keeps its rules by iptables", () => {
     expect(programs).toEqual(["iptables-nft", "iptables-legacy"]);
   });
 
-  test("has nothing done when the rule is there", () => {
+  test("no command is planned when DOCKER-USER already has the accept rule", () => {
     const dockerUser = { "iptables-nft": `${EMPTY}${OURS}\n-A DOCKER-USER -j RETURN\n` };
     expect(planEngineAccept({ ...NONE, dockerUser })).toEqual({ kind: "rules", commands: [] });
   });
 
-  test("has a rule moved that fell behind the chain's end, and one that the user put before it left in its place", () => {
+  test("an accept rule after the chain's RETURN is moved to the top, but one after a user's rule stays in place", () => {
     const behind = planEngineAccept({
       ...NONE,
       dockerUser: { iptables: `${EMPTY}-A DOCKER-USER -j RETURN\n${OURS}\n` },
@@ -54,18 +54,18 @@ describe("an engine that keeps its rules by iptables", () => {
     expect(planEngineAccept({ ...NONE, dockerUser: { iptables: first } })).toEqual({ kind: "rules", commands: [] });
   });
 
-  test("without its chain drops nothing, and nothing is done", () => {
+  test("no accept rule is added or removed when Docker has no DOCKER-USER chain", () => {
     expect(planEngineAccept({ ...NONE, dockerUser: {} })).toEqual({ kind: "rules", commands: [] });
     expect(planEngineForget({ ...NONE, dockerUser: {} })).toEqual([]);
   });
 
-  test("loses the rule when the node leaves, where it is", () => {
+  test("a node that leaves removes the accept rule only from the iptables backend that has it", () => {
     const dockerUser = { "iptables-nft": `${EMPTY}${OURS}\n`, "iptables-legacy": EMPTY, iptables: `${EMPTY}${OURS}\n` };
     expect(planEngineForget({ ...NONE, dockerUser })).toEqual([["iptables-nft", "-w", "5", "-D", ...RULE]]);
   });
 });
 
-describe("Docker 28 over containers that an older one started", () => {
+describe("Docker 28 with containers that an older Docker started", () => {
   const drop = "-A PREROUTING -d 10.210.1.10/32 ! -i davit0 -j DROP\n";
   const accept = (link: string): string => `-A PREROUTING -i ${link} -m comment --comment davit -j ACCEPT\n`;
   const rule = (verb: string, link: string): readonly string[] =>
@@ -75,23 +75,23 @@ describe("Docker 28 over containers that an older one started", () => {
     return plan.kind === "rules" ? plan.commands : plan;
   };
 
-  test("lets in what comes by the links of the mesh, before its own rules drop it", () => {
+  test("packets from the mesh interfaces are accepted before Docker 28's PREROUTING rules can drop them", () => {
     expect(commandsFor(drop)).toEqual([rule("-I", "davit-wg"), rule("-I", "davit-vx")]);
     expect(commandsFor(accept("davit-vx") + drop)).toEqual([rule("-I", "davit-wg")]);
     expect(commandsFor(accept("davit-vx") + accept("davit-wg") + drop)).toEqual([]);
   });
 
-  test("has nothing done for networks that are not davit's", () => {
+  test("no PREROUTING rule is added when Docker's drop rules concern only networks that are not davit's", () => {
     expect(commandsFor("-A PREROUTING -d 172.18.0.2/32 ! -i br-1f -j DROP\n")).toEqual([]);
   });
 
-  test("loses the rules when the node leaves", () => {
+  test("a node that leaves removes its PREROUTING accept rules", () => {
     const prerouting = { "iptables-nft": accept("davit-vx") + accept("davit-wg") };
     expect(planEngineForget({ ...NONE, prerouting })).toEqual([rule("-D", "davit-wg"), rule("-D", "davit-vx")]);
   });
 });
 
-/** As `nft list chain` shows them: docker-bridges of Docker 29, recorded in moby's own tests. */
+/** The output of `nft list chain` for Docker 29's docker-bridges table, as recorded in moby's own tests. */
 const CHAIN = (last: string): string => `table ip docker-bridges {
 	chain filter-forward-in__davit0 {
 		ct state established,related counter packets 0 bytes 0 accept
@@ -101,13 +101,13 @@ const CHAIN = (last: string): string => `table ip docker-bridges {
 }
 `;
 
-describe("an engine that keeps its rules in nftables", () => {
-  test("lets everything through to a bridge that was made for it, and there is nothing to do", () => {
+describe("Docker with the nftables backend", () => {
+  test("no command is planned when Docker's nftables chain for the bridge already accepts all packets", () => {
     const bridgeChain = CHAIN('accept comment "UNPROTECTED"');
     expect(planEngineAccept({ ...NONE, bridgeChain })).toEqual({ kind: "rules", commands: [] });
   });
 
-  test("drops what other nodes send to a bridge that an older one made: only a new bridge helps", () => {
+  test("a new bridge is required when Docker's nftables chain drops packets from other nodes, as it does for bridges of an older Docker", () => {
     const bridgeChain = CHAIN('drop comment "UNPUBLISHED PORT DROP"');
     expect(planEngineAccept({ ...NONE, bridgeChain })).toEqual({ kind: "newBridge" });
   });

@@ -1,4 +1,5 @@
-// The part that keeps the packet rules, on a host that stands in for the kernel: it takes what nft would take, and loses what is taken away.
+// Tests the firewall controller against a fake host. The host accepts rules as nft would, and tests can remove its
+// tables and chains.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import type { Log } from "../../../src/ports/log.ts";
@@ -15,7 +16,7 @@ import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.t
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
 import { endpoint, FACTS, service, viewOf } from "./views.ts";
 
-/** A kernel that knows whether the table is there, an engine with its chain, and a bridge with ports. */
+/** Simulates the kernel's nftables tables, Docker's DOCKER-USER chain and a bridge with ports. */
 class FakeHost implements FirewallHost {
   readonly loads: string[] = [];
   readonly done: string[] = [];
@@ -84,7 +85,7 @@ const log: Log = {
   with: () => log,
 };
 
-/** The connections that are there, as lines of `conntrack -L`, and what was asked of the program. */
+/** The tracked connections, as lines of `conntrack -L`, and the conntrack calls so far. */
 let flows = "";
 let asked: string[] = [];
 let isProgramBroken = false;
@@ -97,7 +98,7 @@ const conntrack = new Conntrack((argv) => {
   return Promise.resolve({ exitCode: 0, stdout: isListed ? flows : "", stderr: "" });
 });
 
-/** A bridge without ports, and what was loaded of them. */
+/** State of the fake bridge, which starts without ports, and the anti-spoofing rules loaded so far. */
 let portLoads: string[] = [];
 let ports: ReadonlyMap<string, number> = new Map();
 let members: PortHost["members"];
@@ -150,8 +151,8 @@ function viewWith(...addresses: readonly string[]): NetworkView {
   ]);
 }
 
-describe("applying", () => {
-  test("makes the whole table first, then only what differs, and nothing when nothing does", async () => {
+describe("applying a network view", () => {
+  test("the firewall loads the whole table first, then only differences, and nothing for an unchanged view", async () => {
     const view = viewWith("10.210.1.10");
     await part.apply(view);
     expect(host.loads).toEqual([renderRuleset(planFirewall(view, FACTS))]);
@@ -162,7 +163,7 @@ describe("applying", () => {
     expect(host.loads[1]).not.toContain("delete table");
   });
 
-  test("makes the whole table anew when the difference is refused", async () => {
+  test("the firewall reloads the whole table when nft rejects an incremental update", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     const view = viewWith("10.210.1.10", "10.210.2.10");
@@ -170,26 +171,26 @@ describe("applying", () => {
     expect(host.loads.slice(2)).toEqual([renderRuleset(planFirewall(view, FACTS))]);
   });
 
-  test("tells the engine's firewall once", async () => {
+  test("the firewall adds its accept rule to Docker's chain only once", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await part.apply(viewWith("10.210.2.10"));
     expect(host.chain.match(/0x20000/g)).toHaveLength(2);
   });
 
-  test("says that the bridge must be made anew where only that helps, and goes on once it is", async () => {
+  test("applying a view fails while the bridge is one that an older Docker created, and succeeds after the bridge is recreated", async () => {
     host.bridgeChain = 'counter drop comment "UNPUBLISHED PORT DROP"';
     await expect(part.apply(viewWith("10.210.1.10"))).rejects.toThrow("an older Docker created the network davit0");
     host.bridgeChain = 'counter accept comment "UNPROTECTED"';
     await part.apply(viewWith("10.210.1.10"));
   });
 
-  test("makes nothing where bridged packets cannot be judged", async () => {
+  test("the firewall fails without loading rules when bridged packets bypass netfilter", async () => {
     host.isBridged = false;
     await expect(part.apply(viewWith("10.210.1.10"))).rejects.toThrow("bridge-nf-call-iptables");
     expect(host.loads).toEqual([]);
   });
 
-  test("goes on after a view that could not be applied", async () => {
+  test("the firewall applies the next view after a view that failed", async () => {
     const { node } = viewWith();
     await expect(
       part.apply({ ...viewWith(), node: { ...node, nodeId: "other" as typeof node.nodeId } }),
@@ -199,8 +200,8 @@ describe("applying", () => {
   });
 });
 
-describe("what is taken away by others", () => {
-  test("is made again: the table", async () => {
+describe("repair of rules and settings that other programs remove", () => {
+  test("the firewall restores its table when another program deletes it", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await clock.advance(2_000);
     host.isThere = false;
@@ -210,7 +211,7 @@ describe("what is taken away by others", () => {
     expect(host.loads[1]).toBe(host.loads[0]);
   });
 
-  test("is made again: the table, right after it was made, once its own echo has passed", async () => {
+  test("a table that is deleted right after loading is restored after a delay in which the firewall ignores its own change events", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     host.onChange();
@@ -220,7 +221,7 @@ describe("what is taken away by others", () => {
     expect(host.isThere).toBe(true);
   });
 
-  test("is made again at the next view, though nothing was heard and the view is the same", async () => {
+  test("the next view restores a deleted table and Docker rule, even if the view is unchanged and no kernel event arrived", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     host.chain = "-N DOCKER-USER\n";
@@ -230,7 +231,7 @@ describe("what is taken away by others", () => {
     expect(host.chain).toContain("0x20000");
   });
 
-  test("is made again: the rule in the engine's chain, and nothing else then", async () => {
+  test("a deleted rule in Docker's chain is restored without reloading davit's table", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await clock.advance(2_000);
     host.chain = "-N DOCKER-USER\n";
@@ -240,7 +241,7 @@ describe("what is taken away by others", () => {
     expect(host.loads).toHaveLength(1);
   });
 
-  test("is made again: what a bridge needs that was made anew, as soon as the kernel says so", async () => {
+  test("a recreated bridge is configured again as soon as the kernel reports it", async () => {
     host.bridgeNumber = undefined;
     await part.apply(viewWith("10.210.1.10"));
     expect(host.done).toEqual(["prepare links"]);
@@ -255,7 +256,7 @@ describe("what is taken away by others", () => {
     expect(host.done).toEqual(["prepare bridge 6", "prepare bridge 7"]);
   });
 
-  test("is made again: the table of the bridge's ports, alone", async () => {
+  test("a deleted anti-spoofing table is restored without reloading the main table", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await clock.advance(500);
     expect(portLoads).toHaveLength(1);
@@ -267,7 +268,7 @@ describe("what is taken away by others", () => {
     expect([portLoads.length, host.loads.length]).toEqual([2, 1]);
   });
 
-  test("a port of the bridge that comes gets hairpin mode at once, and half a minute later if the kernel was not heard", async () => {
+  test("a new bridge port gets hairpin mode immediately, or within 30 seconds if the kernel event is missed", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await clock.advance(120_000);
     host.portsWithoutHairpin = 1;
@@ -280,7 +281,7 @@ describe("what is taken away by others", () => {
     expect(host.portsWithoutHairpin).toBe(0);
   });
 
-  test("a port whose container the engine does not name yet is asked about twice a second, and then nobody is woken for it", async () => {
+  test("the firewall polls Docker twice a second for the container of an unidentified bridge port, and stops when the port is gone", async () => {
     let questions = 0;
     members = async () => {
       questions++;
@@ -296,11 +297,11 @@ describe("what is taken away by others", () => {
   });
 });
 
-describe("connections", () => {
+describe("cleanup of tracked connections", () => {
   const toFirst =
     "udp 17 29 src=192.0.2.9 dst=192.0.2.1 sport=5000 dport=9000 src=10.210.1.10 dst=192.0.2.9 sport=9000 dport=5000\n";
 
-  test("by UDP to an endpoint that left are ended, also when the agent was away while it left", async () => {
+  test("UDP connections to a draining endpoint are deleted, even if the agent was down when the draining began", async () => {
     flows = toFirst;
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     expect(asked.filter((call) => call.startsWith("-D"))).toEqual([]);
@@ -319,7 +320,7 @@ describe("connections", () => {
   const attempt = (port: number): string =>
     `tcp 6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=${port} dport=80 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=80 dport=${port}\n`;
 
-  test("that nobody answers are ended before it is said that an endpoint left: it may be stopped from then on", async () => {
+  test("unanswered TCP attempts to a removed endpoint are deleted before the view counts as applied, since its task may then be stopped", async () => {
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await settle();
     flows = attempt(5_000) + attempt(5_001);
@@ -327,7 +328,7 @@ describe("connections", () => {
     const applied = part.apply(viewWith("10.210.2.10")).then(() => (isSaid = true));
     await settle();
     expect([isSaid, asked.filter((call) => call.startsWith("-D"))]).toEqual([false, []]);
-    // one was answered, and another made an attempt
+    // Port 5000 got an answer, and port 5002 is a new attempt.
     flows = attempt(5_001) + attempt(5_002);
     await clock.advance(250);
     await applied;
@@ -336,7 +337,7 @@ describe("connections", () => {
     ]);
   });
 
-  test("are left as they are, and rules in force, where the program fails: that is told", async () => {
+  test("when conntrack fails, the firewall still applies the new rules and logs a warning", async () => {
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await settle();
     isProgramBroken = true;
@@ -347,7 +348,7 @@ describe("connections", () => {
     expect(warnings.every((warning) => warning.includes("cannot close connections"))).toBe(true);
   });
 
-  test("of an address that is listed no more are all ended that have not ended: another task may get it", async () => {
+  test("the open connections of a removed address are deleted, because another task may get that address", async () => {
     flows = ["ESTABLISHED", "TIME_WAIT"].map((state) => toFirst.replace("udp 17 29", `tcp 6 29 ${state}`)).join("");
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await part.apply(viewWith("10.210.2.10"));
@@ -357,7 +358,7 @@ describe("connections", () => {
     ]);
   });
 
-  test("are not looked at when nobody left", async () => {
+  test("the firewall does not run conntrack when no endpoint was removed", async () => {
     await part.apply(viewWith("10.210.1.10"));
     await settle();
     asked = [];
@@ -367,7 +368,7 @@ describe("connections", () => {
   });
 });
 
-test("a node that leaves keeps nothing, and what is looked after ends", async () => {
+test("a node that leaves removes its table, Docker rule and bridge settings, and stops restoring them", async () => {
   await part.apply(viewWith("10.210.1.10"));
   await part.remove();
   expect([host.isThere, host.chain, host.done.at(-1)]).toEqual([false, "-N DOCKER-USER\n", "forget bridge"]);
@@ -378,7 +379,7 @@ test("a node that leaves keeps nothing, and what is looked after ends", async ()
   expect(warnings).toEqual([]);
 });
 
-test("a host that remembers ended connections for long is told of once, and its rules are in force all the same", async () => {
+test("when the conntrack TIME_WAIT timeout cannot be shortened, the firewall warns once and still applies its rules", async () => {
   host.timeWaitFault = "EROFS: read-only file system";
   await part.apply(viewWith("10.210.1.10"));
   await part.apply(viewWith("10.210.1.11"));

@@ -1,10 +1,10 @@
-// What is heard of the kernel's changes: lines of the monitors as they are, and when they lead to a look.
+// Tests which output lines of the kernel monitors (links and nftables rules) trigger a check of the firewall.
 
 import { expect, test } from "vitest";
 import { BRIDGE_CHANGES, KernelWatch, RULE_CHANGES } from "../../../workers/agent/network/firewall/kernel-watch.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 
-test("the bridge and its ports are worth a look when they come, and nothing else is", () => {
+test("the link monitor triggers a check only when davit's bridge or one of its ports appears", () => {
   const lines = [
     "17: veth7320719@NONE: <BROADCAST,MULTICAST> mtu 1500 qdisc noop state DOWN group default ",
     "    link/ether f6:bd:40:d3:98:4d brd ff:ff:ff:ff:ff:ff",
@@ -16,7 +16,7 @@ test("the bridge and its ports are worth a look when they come, and nothing else
   expect(lines.map(BRIDGE_CHANGES.isWorthALook)).toEqual([false, false, true, false, false, true]);
 });
 
-test("tables and Docker's chains that go are worth a look, and elements that come are not", () => {
+test("the rule monitor triggers a check for deleted tables and deleted Docker rules, but not for added set elements", () => {
   const lines = [
     "delete table ip davit",
     "delete rule ip filter DOCKER handle 7",
@@ -25,7 +25,7 @@ test("tables and Docker's chains that go are worth a look, and elements that com
   expect(lines.map(RULE_CHANGES.isWorthALook)).toEqual([true, true, false]);
 });
 
-test("a change leads to a look, and a monitor that ends is begun again, with a look at what it missed", async () => {
+test("a kernel change triggers a check, and a monitor that exits is restarted with another check for missed changes", async () => {
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();
   const monitor = { argv: ["echo", "change"], isWorthALook: (line: string) => line === "change" } as const;

@@ -1,4 +1,5 @@
-// The table of packet rules that a node makes of what it knows, as text; the lab asks nft and the kernel about the same texts.
+// Tests the nftables table that a node renders from its network view. The lab tests load the same rules into nft and a
+// real kernel.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -30,8 +31,8 @@ const db = service(2, "db", [endpoint("10.210.1.11")], {
   policy: [{ from: asId("s1"), ports: [{ port: 5_432, protocol: "tcp" }] }],
 });
 
-describe("the table of packet rules", () => {
-  test("is the same text for the same view", async () => {
+describe("the nftables table", () => {
+  test("the nftables table for a sample view matches its golden file", async () => {
     const view = viewOf([web, db], {
       tasks: [
         taskAt("10.210.1.10", { hostPorts: [{ published: 9_100, target: 9_100, protocol: "tcp" }] }),
@@ -41,7 +42,7 @@ describe("the table of packet rules", () => {
     await expect(renderRuleset(planFirewall(view, FACTS))).toMatchFileSnapshot("../../golden/packet-rules.nft");
   });
 
-  test("leaves out a port at an address that is not IPv4, which would make the whole table invalid", () => {
+  test("the nftables table omits a port published on a specific IPv6 address, which would make the whole table invalid", () => {
     const ports = [{ published: 8_000, target: 80, protocol: "tcp", hostIp: "::1" }] as const;
     const hostPorts = [{ published: 9_000, target: 80, protocol: "tcp", hostIp: "::1" }] as const;
     const view = viewOf([{ ...web, ports }], { tasks: [taskAt("10.210.1.10", { hostPorts })] });
@@ -50,7 +51,7 @@ describe("the table of packet rules", () => {
     expect(elements(open, "published")).toEqual(["tcp . 8000 : goto tcp.8000"]);
   });
 
-  test("is not made while the mesh does not list the node", () => {
+  test("planning the firewall fails while the mesh does not list the node", () => {
     const view = viewOf([web]);
     const others = view.mesh.nodes.filter((node) => node.name !== "n1");
     expect(() => planFirewall({ ...view, mesh: { ...view.mesh, nodes: others } }, FACTS)).toThrow(
@@ -59,29 +60,32 @@ describe("the table of packet rules", () => {
   });
 });
 
-describe("the door of a service", () => {
+describe("service chains", () => {
   test.each([
     ["is not ready", { standing: "waiting" }],
     ["was withdrawn", { standing: "out" }],
     ["has no weight", { weight: 0 }],
-  ] as const)("leads to no endpoint that %s, which stays a member of its networks", (_, changes) => {
-    const view = viewOf([service(1, "web", [endpoint("10.210.1.10"), endpoint("10.210.2.10", changes)])]);
-    expect(chain(view, "service.shop_web.s1")?.at(-1)).toBe("dnat to 10.210.1.10");
-    expect(elements(view, "network.front")).toEqual(["10.210.1.10", "10.210.2.10"]);
-  });
+  ] as const)(
+    "a service does not route to an endpoint that %s, but the endpoint stays a member of its networks",
+    (_, changes) => {
+      const view = viewOf([service(1, "web", [endpoint("10.210.1.10"), endpoint("10.210.2.10", changes)])]);
+      expect(chain(view, "service.shop_web.s1")?.at(-1)).toBe("dnat to 10.210.1.10");
+      expect(elements(view, "network.front")).toEqual(["10.210.1.10", "10.210.2.10"]);
+    },
+  );
 
-  test("is not there without an endpoint, nor are those of its published ports", () => {
+  test("a service without a ready endpoint gets no rules for its address or its published ports", () => {
     const view = viewOf([{ ...web, endpoints: [endpoint("10.210.1.10", { standing: "waiting" })] }]);
     for (const name of ["service_addresses", "published", "published_at"]) expect(elements(view, name)).toEqual([]);
   });
 
-  test("is not there for a service that has no address, whose ports are published all the same", () => {
+  test("a service without a virtual address gets no address rule, but its ports are still published", () => {
     const { address: _, ...dnsrr } = web;
     expect(elements(viewOf([dnsrr]), "service_addresses")).toEqual([]);
     expect(elements(viewOf([dnsrr]), "published")).toHaveLength(2);
   });
 
-  test("that is published at one address of the host answers at no other", () => {
+  test("a port that is published on one host address is not published on any other", () => {
     expect(elements(viewOf([web]), "published_at")).toEqual([
       "127.0.0.1 . tcp . 5432 : goto tcp.5432.127/2e/0/2e/0/2e/1",
     ]);
@@ -89,20 +93,20 @@ describe("the door of a service", () => {
   });
 });
 
-describe("members of networks", () => {
-  test("that are all internal have no way out", () => {
+describe("network isolation", () => {
+  test("a container whose networks are all internal has no outbound access", () => {
     expect(chain(viewOf([web, db]), "from.internal-back")?.at(-1)).toBe("goto refused");
     expect(chain(viewOf([web, db]), "from.front.internal-back")?.at(-1)).toBe("goto outward");
   });
 
-  test("reach nobody by a network that the service does not name", () => {
+  test("a container cannot reach containers in networks that its service has not joined", () => {
     expect(chain(viewOf([web, db]), "from.internal-back")).toEqual([
       "ip daddr @network.internal-back goto passed",
       "goto refused",
     ]);
   });
 
-  test("that a policy names may call the ports that it names, and nobody else any", () => {
+  test("a service with a policy accepts only the listed callers on the listed ports", () => {
     const rules = chain(viewOf([web, db]), "to.shop_db.s2");
     expect(rules?.slice(1)).toEqual(["ip saddr @caller.s1 tcp dport { 5432 } return", "goto refused"]);
     expect(elements(viewOf([web, db]), "caller.s1")).toEqual(["10.210.1.10", "10.210.2.10"]);
@@ -112,7 +116,7 @@ describe("members of networks", () => {
     expect(chain(closed, "to.shop_db.s2")?.slice(1)).toEqual(["goto refused"]);
   });
 
-  test("whose names differ in a character only have sets of their own", () => {
+  test("networks whose names differ in only one character get separate, validly named nftables sets", () => {
     const names = ["a.b", "a-b", "a_b", "a/b", "a b", "A.b", `${"x".repeat(300)}1`, `${"x".repeat(300)}2`];
     const view = viewOf(names.map((name, at) => service(at, `s${at}`, [], { networks: inNetworks(name) })));
     const sets = [...planFirewall(view, FACTS).sets.keys()].filter((name) => name.startsWith("network."));
@@ -121,7 +125,7 @@ describe("members of networks", () => {
   });
 });
 
-describe("the door of a service that may fall asleep", () => {
+describe("service chains with scale to zero", () => {
   const awake = service(3, "naps", [endpoint("10.210.2.12")], {
     waking: [8_080, 9_000],
     ports: [
@@ -132,7 +136,7 @@ describe("the door of a service that may fall asleep", () => {
   const asleep = { ...awake, endpoints: [] };
   const view = (one: typeof awake): NetworkView => viewOf([web, one], { activations: activationsOf([one]) });
 
-  test("leads to its endpoints while it has one, and marks what it leads there", () => {
+  test("a scale-to-zero service routes to its endpoints while it has any, and marks those connections", () => {
     expect(chain(view(awake), "service.shop_naps.s3")?.slice(1)).toEqual([
       "ct mark set ct mark | 0x40000",
       "dnat to 10.210.2.12",
@@ -140,7 +144,7 @@ describe("the door of a service that may fall asleep", () => {
     expect(chain(view(awake), "tcp.7000")?.[0]).toBe("ct mark set ct mark | 0x50000");
   });
 
-  test("leads to where calls are held while it has none: TCP only, and only at the ports that wake it", () => {
+  test("a scale-to-zero service without endpoints routes to the activator, only for TCP and only on its activation ports", () => {
     expect(chain(view(asleep), "service.shop_naps.s3")?.slice(1)).toEqual([
       "tcp dport 8080 dnat ip to 10.210.1.1:41000",
       "tcp dport 9000 dnat ip to 10.210.1.1:41001",
@@ -153,7 +157,7 @@ describe("the door of a service that may fall asleep", () => {
     expect(chain(viewOf([web]), "host_door")?.[1]).toMatch(/^ip daddr 10.210.1.1 meta l4proto/);
   });
 
-  test("keeps a policy there too: who may not call it wakes it not, nor at a port that is not for that caller", () => {
+  test("the policy of a sleeping service still applies, so a container can wake it only as an allowed caller on an allowed port", () => {
     const policy = [{ from: asId<"service">("s1"), ports: [{ port: 9_000, protocol: "tcp" }] }] as const;
     expect(chain(view({ ...asleep, policy }), "service.shop_naps.s3")?.slice(1)).toEqual([
       "ip saddr @caller.s1 tcp dport 9000 dnat ip to 10.210.1.1:41001",
@@ -163,7 +167,7 @@ describe("the door of a service that may fall asleep", () => {
   });
 });
 
-test("with encryption off what containers send each other through the tunnel enters nowhere", () => {
+test("with encryption off, tunnel traffic between containers is not marked as having entered through another node", () => {
   const view = viewOf([web]);
   const off = { ...view, mesh: { ...view.mesh, encryption: "off" } } as const;
   expect(chain(view, "mark_entries")?.[0]).toMatch(/^iifname "davit-vx" ct state new/);

@@ -1,4 +1,5 @@
-// Who may speak from which port of the bridge: what the kernel is told, and when a port is seated.
+// Tests the anti-spoofing rules, which bind each bridge port to its container's MAC and IP address, and when ports are
+// added to them.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +26,7 @@ const SECOND: Seat = {
   mac: "02:42:0a:d2:01:0b",
 };
 
-/** Containers that stand on the bridge, and an engine that says so. */
+/** Simulates containers attached to the bridge, and a Docker engine that lists them. */
 class FakeHost implements PortHost {
   readonly onBridge = new Map<string, number>();
   readonly links = new Map<string, number>();
@@ -88,13 +89,13 @@ beforeEach(() => {
   guard = new PortGuard(host, log);
 });
 
-test("the table is as it is written down", () => {
+test("the anti-spoofing table matches its golden file", () => {
   const golden = readFileSync(join(import.meta.dirname, "..", "..", "golden", "port-rules.nft"), "utf8");
   expect(renderRuleset(planPorts([SECOND, FIRST]))).toBe(golden);
 });
 
-describe("a port", () => {
-  test("is seated once the engine says whose it is, and nobody is asked again", async () => {
+describe("bridge ports", () => {
+  test("a bridge port gets its anti-spoofing rules once Docker names its container, and is not looked up again", async () => {
     host.seat(FIRST);
     await guard.look();
     await guard.look();
@@ -103,7 +104,7 @@ describe("a port", () => {
     expect(host.seatedOnes).toEqual(["c1"]);
   });
 
-  test("that comes is added, and of those that are seated nobody is asked", async () => {
+  test("a new bridge port is added incrementally, without looking up the containers of known ports again", async () => {
     host.seat(FIRST);
     await guard.look();
     host.seat(SECOND);
@@ -119,7 +120,7 @@ describe("a port", () => {
     expect(host.asked).toEqual(["members", "c1", "members", "c2"]);
   });
 
-  test("that cannot be told yet stays as it was, and is asked about at each look until it can", async () => {
+  test("a bridge port with an unknown container gets no rules and is looked up on each check until it is identified", async () => {
     host.seat(FIRST);
     host.links.clear();
     await guard.look();
@@ -129,7 +130,7 @@ describe("a port", () => {
     expect(host.loads[1]).toContain('add element bridge davit seats { "veth1a" }');
   });
 
-  test("that goes is forgotten, and one that comes by its name is another's", async () => {
+  test("a removed bridge port loses its rules, and a new port with the same name does not inherit them", async () => {
     host.seat(FIRST);
     await guard.look();
     host.leave(FIRST);
@@ -143,8 +144,8 @@ describe("a port", () => {
   });
 });
 
-describe("what is in the way", () => {
-  test("is told once, leaves the seats that are taken, and ends with it", async () => {
+describe("anti-spoofing failures", () => {
+  test("a Docker outage is logged once, leaves the existing anti-spoofing rules in place, and its error clears when Docker is back", async () => {
     host.seat(FIRST);
     await guard.look();
     host.isEngineAway = true;
@@ -158,7 +159,7 @@ describe("what is in the way", () => {
     expect([guard.trouble, host.loads.length]).toEqual([undefined, 2]);
   });
 
-  test("a kernel without the table's family is told, and tried again", async () => {
+  test("anti-spoofing reports an error when the kernel does not support bridge tables, and retries", async () => {
     host.refusal = "Operation not supported";
     await guard.look();
     expect(guard.trouble).toContain("Operation not supported");
@@ -167,7 +168,7 @@ describe("what is in the way", () => {
     expect([guard.trouble, host.isTableThere]).toEqual([undefined, true]);
   });
 
-  test("a table that was taken away is made anew with all seats, though no port came or went", async () => {
+  test("a deleted anti-spoofing table is recreated with all known ports, even if no port has changed", async () => {
     host.seat(FIRST);
     await guard.look();
     host.isTableThere = false;
@@ -178,7 +179,7 @@ describe("what is in the way", () => {
   });
 });
 
-test("the other end of a container's link is read from what ip says", () => {
+test("the peer index of a container's veth interface is parsed from the output of ip", () => {
   expect(readPeer("12: eth0@if13: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP")).toBe(13);
   expect(readPeer("2: eth0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1500 qdisc noqueue state UP")).toBeUndefined();
   expect(readPeer("")).toBeUndefined();

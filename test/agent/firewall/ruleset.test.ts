@@ -1,4 +1,5 @@
-// The difference between two tables, carried out by a small reader of nft's commands, must lead from one to the other.
+// Tests incremental nftables updates. A small interpreter of nft commands applies the diff between two tables, and the
+// result must equal the second table.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -12,7 +13,10 @@ import {
 
 type Tables = { sets: Map<string, { type: string; elements: Map<string, string> }>; chains: Map<string, string[]> };
 
-/** Reads the commands that differences are made of, and refuses what the kernel would: to make what is there, to take what is used. */
+/**
+ * Applies the nft commands of a diff to a table. Like the kernel, it rejects adding an existing element and deleting
+ * anything that is in use.
+ */
 function carryOut(old: Ruleset, script: string): Tables {
   const sets = new Map([...old.sets].map(([name, set]) => [name, { type: set.type, elements: new Map(set.elements) }]));
   const chains = new Map([...old.chains].map(([name, chain]) => [name, [...chain.rules]]));
@@ -54,7 +58,7 @@ function fail(reason: string): never {
   throw new Error(reason);
 }
 
-/** Tables as the firewall's: chains that elements and rules lead to, sets that rules name. */
+/** Random tables shaped like the firewall's: map elements jump to chains, and rules refer to sets. */
 const tables: fc.Arbitrary<Ruleset> = fc
   .uniqueArray(fc.record({ id: fc.integer({ min: 0, max: 6 }), variant: fc.integer({ min: 0, max: 2 }) }), {
     selector: ({ id }) => id,
@@ -75,7 +79,7 @@ const tables: fc.Arbitrary<Ruleset> = fc
     return { table: "ip test", sets, chains };
   });
 
-test("a difference leads from any table to any other, and in an order that the kernel takes", () => {
+test("the diff between any two nftables tables turns the first into the second, in an order that the kernel accepts", () => {
   fc.assert(
     fc.property(tables, tables, (old, next) => {
       const { sets, chains } = carryOut(old, renderDifference(old, next) ?? fail("it can be changed"));
@@ -88,7 +92,7 @@ test("a difference leads from any table to any other, and in an order that the k
   );
 });
 
-test("there is no difference between equal tables", () => {
+test("the diff between two equal nftables tables is empty", () => {
   fc.assert(
     fc.property(tables, (table) => {
       expect(renderDifference(table, structuredClone(table))).toBe("");
@@ -96,7 +100,7 @@ test("there is no difference between equal tables", () => {
   );
 });
 
-test("another hook, type or table cannot be changed into: the whole is made anew", () => {
+test("a changed hook, set type or table name yields no diff, so the whole table must be reloaded", () => {
   const table: Ruleset = {
     table: "ip test",
     sets: new Map(),
@@ -112,7 +116,7 @@ test("another hook, type or table cannot be changed into: the whole is made anew
   expect(renderDifference(withSet, retyped)).toBeUndefined();
 });
 
-test("the whole table replaces whatever is there under its name, in the same transaction", () => {
+test("a full ruleset replaces any existing table of the same name in one transaction", () => {
   const text = renderRuleset({ table: "ip test", sets: new Map(), chains: new Map() });
   expect(text).toBe("table ip test\ndelete table ip test\ntable ip test {\n}\n");
 });

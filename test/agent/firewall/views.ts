@@ -1,4 +1,5 @@
-// Views of a small cluster for tests of packet rules: three nodes, and services by a line each.
+// Builds network views of a three-node cluster for the firewall tests, with one-line helpers for services and
+// endpoints.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
@@ -39,7 +40,7 @@ export function endpoint(address: string, changes: Partial<Endpoint> = {}): Endp
   };
 }
 
-/** A service in the network "front" unless told otherwise; its address is 10.210.224.<number>. */
+/** Builds a service with the address 10.210.224.<number>, by default in the network "front". */
 export function service(
   number: number,
   name: string,
@@ -70,7 +71,9 @@ export function taskAt(address: string, changes: Partial<TaskWork> = {}): TaskWo
   return { ...workOf(1), address, ...changes };
 }
 
-/** Where node n1 holds calls: of the first service that may fall asleep from port 41000 on, of the next from 41100. */
+/**
+ * Returns the activator ports of node n1. The first scale-to-zero service gets ports from 41000, the next from 41100.
+ */
 export function activationsOf(services: readonly ServiceRoutes[]): NonNullable<NetworkView["activations"]> {
   const sleepers = services.filter(({ waking }) => waking !== undefined);
   return new Map(
@@ -81,7 +84,7 @@ export function activationsOf(services: readonly ServiceRoutes[]): NonNullable<N
   );
 }
 
-/** What node n1 knows. */
+/** Builds the network view of node n1. */
 export function viewOf(services: readonly ServiceRoutes[], changes: Partial<NetworkView> = {}): NetworkView {
   const names = new Set(services.flatMap(({ networks }) => networks.map(({ network }) => network)));
   const networks: readonly NetworkRoutes[] = [...names].map((name) => ({

@@ -1,5 +1,6 @@
-// A proxy with real logic in memory: it reads the files of the ingress part when it starts or reloads, keeps servers, maps and certificates, and
-// changes them by the commands of the runtime interface. After a reload the old worker goes on as long as it has open sessions.
+// Simulates HAProxy in memory. It reads the ingress controller's files on start and reload, and applies runtime API
+// commands to its servers, maps and certificates. After a reload, the old worker keeps running while it has open
+// sessions.
 
 import { X509Certificate } from "node:crypto";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -18,7 +19,7 @@ type Worker = {
 
 export const DIRECTORY = "/var/lib/davit/ingress";
 
-/** Files in memory. */
+/** Stores the ingress files in memory. */
 export class MemoryFiles implements IngressFiles {
   readonly texts = new Map<string, string>();
   isFull = false;
@@ -46,19 +47,19 @@ export class MemoryFiles implements IngressFiles {
 
 export class FakeProxy implements ProxySocket {
   readonly files: MemoryFiles;
-  /** By pid, the newest last; empty while it does not run. */
+  /** Workers by PID, newest last. Empty while the proxy is not running. */
   readonly workers = new Map<string, Worker>();
   /** Keeps old workers alive after a reload. */
   hasOpenSessions = false;
   reloads = 0;
   readonly commands: string[] = [];
-  /** What it says of settings that it does not take. */
+  /** Returns the error message for a config that the proxy rejects, or undefined to accept it. */
   refuses: (config: string) => string | undefined = () => undefined;
-  /** What it answers to a command that it does not carry out. */
+  /** Returns the error message for a command that the proxy rejects, or undefined to run it. */
   refusesCommand: (command: string) => string | undefined = () => undefined;
   /** Called after each command. */
   onCommand: () => void = () => undefined;
-  /** What systemd says instead of starting it. */
+  /** If set, systemd fails to start the proxy with this message. */
   startFails: string | undefined;
   #pid = 100;
   #pending = new Map<string, string>();
@@ -68,7 +69,7 @@ export class FakeProxy implements ProxySocket {
     this.files = files;
   }
 
-  /** systemctl, journalctl and the proxy's own check of a file. */
+  /** Simulates systemctl, journalctl and HAProxy's config check. */
   readonly run: HostCommand = async (argv) => {
     const [program, verb] = argv;
     if (program === "ufw" || program === "firewall-cmd") return { exitCode: 127, stdout: "", stderr: "" };
@@ -84,7 +85,7 @@ export class FakeProxy implements ProxySocket {
     return { exitCode: 0, stdout: "", stderr: "" };
   };
 
-  /** As its crash and restart by systemd. */
+  /** Simulates a crash followed by a restart by systemd. */
   restart(): void {
     this.workers.clear();
     this.#load();
@@ -102,14 +103,14 @@ export class FakeProxy implements ProxySocket {
     return worker;
   }
 
-  /** Where a worker sends requests for a host and path. */
+  /** Returns the servers to which a worker routes requests for a host and path. */
   serversOf(key: string, worker: Worker = this.current): readonly string[] {
     const backend = (worker.maps.get("routes.map")?.get(key) ?? "").split("|")[0] ?? "";
     const servers = [...(worker.backends.get(backend)?.values() ?? [])].filter(({ isOut }) => !isOut);
     return servers.map(({ address, port }) => `${address}:${port}`).sort();
   }
 
-  /** The server of the current worker that has this address. */
+  /** Returns the current worker's server with this address. */
   server(address: string): Server {
     const servers = [...this.current.backends.values()].flatMap((backend) => [...backend.values()]);
     const found = servers.find((server) => server.address === address);
@@ -170,10 +171,10 @@ export class FakeProxy implements ProxySocket {
     }
   }
 
-  /** Requests that a worker has answered with 200, by backend. */
+  /** Number of requests answered with 200, by worker and backend. */
   readonly answered = new Map<string, number>();
 
-  /** Has the current worker answer requests to a host and path. */
+  /** Simulates that the current worker answers requests for a host and path. */
   answer(key: string, requests: number): void {
     const pid = [...this.workers.keys()].at(-1) ?? "";
     const backend = this.current.maps.get("routes.map")?.get(key)?.split("|")[0] ?? "";
@@ -292,7 +293,7 @@ function setServer(worker: Worker, words: readonly string[]): string {
   const server = worker.backends.get(backend)?.get(name);
   if (server === undefined) return "No such server.\n";
   if (what === "state") server.isOut = value === "maint";
-  // it closes what is idle at that moment
+  // HAProxy closes the server's idle connections when it enters maintenance.
   if (value === "maint") server.idle = 0;
   if (what === "weight") server.weight = Number(value);
   if (what === "addr") {

@@ -1,11 +1,12 @@
-// What the ingress of a node counts: sums that only grow, made of counters that end with each worker of the proxy.
+// Tests the traffic statistics of a node's ingress. The totals must never decrease, although each proxy worker's
+// counters are lost when it exits.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import type { IngressPart } from "../../../workers/agent/network/ingress/ingress-part.ts";
 import type { FakeProxy } from "./fake-proxy.ts";
 import { DoorHost, endpoint, route, view } from "./part-world.ts";
 
-describe("figures", () => {
+describe("ingress traffic statistics", () => {
   let host: DoorHost;
   let proxy: FakeProxy;
   beforeEach(() => {
@@ -17,7 +18,7 @@ describe("figures", () => {
   const requestsOf = async (part: IngressPart): Promise<Readonly<Record<string, number>>> =>
     Object.fromEntries((await part.figures()).map(({ serviceId, figures }) => [serviceId, figures.requests]));
 
-  test("only grow, over reloads and crashes of the proxy and restarts of the agent, and are of each service alone", async () => {
+  test("traffic totals are kept per service and never decrease across proxy reloads, proxy crashes and agent restarts", async () => {
     const part = host.newPart();
     await part.apply(view({ one, two }));
     proxy.answer("one.test/", 5);
@@ -35,13 +36,13 @@ describe("figures", () => {
     proxy.answer("one.test/", 3);
     expect(await requestsOf(part)).toEqual({ one: 8, two: 2 });
     proxy.answer("one.test/", 1);
-    // the next agent finds what this one has kept, and the workers, which count on
+    // The restarted agent finds the saved totals, and the same workers keep counting.
     const next = host.newPart();
     await next.apply(view({ one, two }));
     expect(await requestsOf(next)).toEqual({ one: 9, two: 2 });
     await next.apply(view({ one, two }));
     expect(await requestsOf(next)).toEqual({ one: 9, two: 2 });
-    // the agent is killed together with the proxy: what was told is on the disk
+    // The agent and the proxy are both killed. All totals reported so far are on disk.
     proxy.restart();
     proxy.answer("two.test/", 1);
     const last = host.newPart();
@@ -49,7 +50,7 @@ describe("figures", () => {
     expect(await requestsOf(last)).toEqual({ one: 9, two: 3 });
   });
 
-  test("asked for twice at once count nothing twice, and a service that comes back begins at none", async () => {
+  test("concurrent reads of the traffic totals count no request twice, and a service that is added again starts at zero", async () => {
     const part = host.newPart();
     await part.apply(view({ one, two }));
     proxy.answer("one.test/", 5);

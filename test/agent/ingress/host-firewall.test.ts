@@ -1,10 +1,10 @@
-// The ingress's ports in ufw and firewalld, over a host in memory that answers as these programs do.
+// Tests how the ingress ports are opened in ufw and firewalld, using a fake host that answers like these programs.
 
 import { expect, test } from "vitest";
 import { closePorts, openPorts } from "../../../workers/agent/network/ingress/host-firewall.ts";
 import type { HostCommand } from "../../../workers/agent/network/run-command.ts";
 
-/** Answers by the beginning of a command; what is not there ends with 127. */
+/** Builds a host that answers commands by their prefix. Unknown commands exit with 127. */
 function hostWith(answers: Readonly<Record<string, readonly [number, string]>>) {
   const commands: string[] = [];
   const run: HostCommand = async (argv) => {
@@ -22,7 +22,7 @@ const ACTIVE = {
   "ufw --force": [0, ""],
 } as const;
 
-test("ufw lets callers in while it is active, and the same rule is taken away", async () => {
+test("an active ufw gets a rule that opens the ingress ports, and closing the ports deletes the same rule", async () => {
   const host = hostWith(ACTIVE);
   expect(await openPorts(host.run)).toBeUndefined();
   await closePorts(host.run);
@@ -32,13 +32,13 @@ test("ufw lets callers in while it is active, and the same rule is taken away", 
   ]);
 });
 
-test("nothing is changed where no firewall is active", async () => {
+test("opening the ingress ports changes nothing when no host firewall is active", async () => {
   const host = hostWith({ "ufw status": [0, "Status: inactive\n"], "firewall-cmd --state": [252, "not running"] });
   expect(await openPorts(host.run)).toBeUndefined();
   expect(host.commands()).toEqual([]);
 });
 
-test("firewalld gets each port for now and for good", async () => {
+test("firewalld gets a runtime rule and a permanent rule for each ingress port", async () => {
   const host = hostWith({ "firewall-cmd": [0, "running\n"] });
   expect(await openPorts(host.run)).toBeUndefined();
   expect(host.commands()).toHaveLength(4);
@@ -47,7 +47,7 @@ test("firewalld gets each port for now and for good", async () => {
   );
 });
 
-test("a firewall that refuses the rule is named, with the command to run", async () => {
+test("when the host firewall rejects the rule, the warning names the firewall and the command to run", async () => {
   const host = hostWith({ ...ACTIVE, "ufw allow": [1, "ERROR: could not write user.rules"] });
   expect(await openPorts(host.run)).toBe(
     "ufw may keep callers from ports 80 and 443 (ERROR: could not write user.rules): run ufw allow proto tcp to any port 80,443 comment davit-ingress on the host",

@@ -1,4 +1,5 @@
-// The node's HTTP door against a proxy in memory: what comes and goes without a reload, what needs one, and what goes wrong beside what goes on.
+// Tests the ingress controller against an in-memory proxy: changes that need no reload, changes that need one, and
+// failures that must not affect other routes.
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { RELOAD_EVERY_MS } from "../../../workers/agent/network/ingress/ingress-part.ts";
@@ -19,7 +20,7 @@ beforeEach(() => {
 
 const newPart = () => machine.newPart();
 
-test("the first route that is led by SNI reloads the proxy with a door before the door, which goes with the next reload after the last one, and nothing of its own is touched", async () => {
+test("the first SNI route reloads the proxy to add the TCP frontend, and removing the last one drops that frontend only at the next reload", async () => {
   const part = newPart();
   const plain = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] };
   await part.apply(view({ web: plain }));
@@ -41,8 +42,8 @@ test("the first route that is led by SNI reloads the proxy with a door before th
   expect(files.texts.get("haproxy.cfg")).not.toContain("frontend davit-tcp");
 });
 
-describe("what needs no reload", () => {
-  test("the proxy starts with the first route, and its ports are given back with the last", async () => {
+describe("ingress changes without a reload", () => {
+  test("the proxy starts with the first route and stops when the last route is removed", async () => {
     const part = newPart();
     await part.apply(view({}));
     expect(proxy.workers.size).toBe(0);
@@ -53,7 +54,7 @@ describe("what needs no reload", () => {
     expect([...files.texts.keys()]).toEqual([]);
   });
 
-  test("hosts, endpoints, weights and maintenance come and go, and asking again changes nothing", async () => {
+  test("changes to hosts, endpoints, weights and maintenance mode need no proxy reload, and applying them twice sends no commands", async () => {
     const part = newPart();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     const next = view({
@@ -77,7 +78,7 @@ describe("what needs no reload", () => {
     expect([proxy.reloads, part.trouble]).toEqual([0, undefined]);
   });
 
-  test("a new server takes requests before the one that it replaces is taken out", async () => {
+  test("the proxy enables a new server before it disables the server that is being replaced", async () => {
     const part = newPart();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     proxy.commands.length = 0;
@@ -86,7 +87,7 @@ describe("what needs no reload", () => {
     expect(states.map((command) => command.split(" ").at(-1))).toEqual(["ready", "maint"]);
   });
 
-  test("shares are held beside a canary that comes and goes: the others' grow before it takes any, and shrink after it has gone", async () => {
+  test("the proxy raises the other servers' weights before it enables a canary, and lowers them after it disables the canary", async () => {
     const part = newPart();
     const old = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
     const about = (command: string): string => command.replace(/^set server \S+\//, "");
@@ -107,7 +108,7 @@ describe("what needs no reload", () => {
     expect(gone).toEqual([expect.stringMatching(/state maint$/), "s1 weight 1", "s2 weight 1"]);
   });
 
-  test("connections to a task that left are closed as soon as their last request is over", async () => {
+  test("proxy connections to a removed task are closed as soon as their last request finishes", async () => {
     const part = newPart();
     const service = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2"), endpoint("10.210.1.3")] };
     await part.apply(view({ web: service }));
@@ -129,20 +130,20 @@ describe("what needs no reload", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080", "10.210.1.3:8080"]);
   });
 
-  test("an endpoint of weight 0 gets nothing", async () => {
+  test("the proxy sends no requests to an endpoint with weight 0", async () => {
     const part = newPart();
     const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3", { weight: 0 })];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
   });
 
-  test("a challenge is answered before there is any route", async () => {
+  test("the proxy serves an ACME challenge before any route exists", async () => {
     const part = newPart();
     await part.apply(view({}, { challenges: [{ token: "tok", answer: "tok.print" }] }));
     expect(proxy.current.maps.get("challenges.map")?.get("/.well-known/acme-challenge/tok")).toBe("tok.print");
   });
 
-  test("certificates come, are replaced and go; one that the coordinator no longer tells after a reboot stays", async () => {
+  test("certificates are added, replaced and removed without a reload, and a restarted agent keeps one that the coordinator has not resent", async () => {
     const part = newPart();
     const services = { web: { routes: [route("a.test", { tls: "auto" as const })] } };
     const certificate = (pem: string) => ({ kind: "certificate" as const, name: "a.test", hosts: ["a.test"], pem });
@@ -160,7 +161,7 @@ describe("what needs no reload", () => {
     expect(proxy.reloads).toBe(0);
   });
 
-  test("a proxy that was restarted, and an agent that was, have what they must have", async () => {
+  test("the proxy has the right servers after a restart of the proxy or of the agent, without a reload", async () => {
     const services = { web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } };
     await newPart().apply(view(services));
     proxy.restart();
@@ -171,8 +172,8 @@ describe("what needs no reload", () => {
   });
 });
 
-describe("what needs a reload", () => {
-  test("an option reloads the proxy, the next one waits until a minute has passed, and both leave other routes alone", async () => {
+describe("ingress changes that need a reload", () => {
+  test("a changed route option reloads the proxy, a second change waits a minute, and other routes keep working", async () => {
     const part = newPart();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
@@ -191,7 +192,7 @@ describe("what needs a reload", () => {
     expect(part.trouble).toBeUndefined();
   });
 
-  test("while an old worker finishes, what is withdrawn leaves it too", async () => {
+  test("a deregistered endpoint is also removed from an old proxy worker that is still finishing its sessions", async () => {
     const part = newPart();
     const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
@@ -204,7 +205,7 @@ describe("what needs a reload", () => {
       expect(proxy.serversOf("a.test/", worker)).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("more endpoints than a backend has room for bring a larger one", async () => {
+  test("a route with more endpoints than its backend has server slots gets a larger backend through a reload", async () => {
     const part = newPart();
     const endpoints = Array.from({ length: 40 }, (_, at) => endpoint(`10.210.1.${at + 2}`));
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: endpoints.slice(0, 3) } }));
@@ -214,8 +215,8 @@ describe("what needs a reload", () => {
   });
 });
 
-describe("what goes wrong", () => {
-  test("a port that something else has is told, and nothing waits for it", async () => {
+describe("ingress failures", () => {
+  test("an ingress port that another program uses is reported without blocking the update, and the proxy starts once the port is free", async () => {
     machine.owners["80/tcp"] = "nginx (pid 7)";
     const part = newPart();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
@@ -226,7 +227,7 @@ describe("what goes wrong", () => {
     expect([proxy.workers.size, part.trouble]).toEqual([1, undefined]);
   });
 
-  test("a route that the proxy refuses is left out with its words, the others go on, and a changed one is tried again", async () => {
+  test("a route that the proxy rejects is skipped and reported, other routes keep working, and the route is retried after it changes", async () => {
     proxy.refuses = (config) => {
       const at = config.split("\n").findIndex((line) => line.includes("bad-header"));
       return at === -1
@@ -245,7 +246,7 @@ describe("what goes wrong", () => {
     expect(part.trouble).toBeUndefined();
   });
 
-  test("settings that are refused with no word of what part it is are blamed on what came last, and the others go on", async () => {
+  test("a proxy config error without a line number is attributed to the newest route, and the other routes keep working", async () => {
     const part = newPart();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
@@ -261,7 +262,7 @@ describe("what goes wrong", () => {
     expect(proxy.serversOf("a.test/")).toEqual([]);
   });
 
-  test("of two services that claim one host the first has it", async () => {
+  test("when two services claim the same host, the proxy routes it to the first", async () => {
     const part = newPart();
     await part.apply(
       view({
@@ -272,7 +273,7 @@ describe("what goes wrong", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
   });
 
-  test("a full disk holds up no endpoint and no new route: the running proxy follows all the same, and the files do once there is room", async () => {
+  test("with a full disk the running proxy still gets new endpoints and routes, and its files are updated once there is space", async () => {
     const part = newPart();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     files.isFull = true;
@@ -289,7 +290,7 @@ describe("what goes wrong", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("a map or a certificate that the running proxy refuses is told, and holds up neither endpoints nor other certificates", async () => {
+  test("a map or certificate that the running proxy rejects is reported and blocks neither endpoints nor other certificates", async () => {
     const part = newPart();
     const hosts = ["a.test", "b.test"];
     const routes = hosts.map((host) => route(host, { tls: "internal" }));
@@ -314,7 +315,7 @@ describe("what goes wrong", () => {
     expect(part.trouble).toBeUndefined();
   });
 
-  test("a server that cannot be taken out is the one thing that is waited for", async () => {
+  test("an ingress update fails when the proxy cannot disable a removed server, and succeeds on a later retry", async () => {
     const part = newPart();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     proxy.refusesCommand = (command) => (command.endsWith("state maint") ? "no such server\n" : undefined);
@@ -325,7 +326,7 @@ describe("what goes wrong", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("a proxy that was stopped and does not start again is told, and nothing waits for it", async () => {
+  test("a stopped proxy that fails to start is reported without blocking the update, and is started on a later retry", async () => {
     const part = newPart();
     const one = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } });
     await part.apply(one);
@@ -339,13 +340,13 @@ describe("what goes wrong", () => {
   });
 });
 
-describe("a backend that changes hands", () => {
-  test("never leads one service's requests to another's container, not for the time of one command", async () => {
+describe("reassignment of proxy backends", () => {
+  test("a backend that is reassigned never routes one service's requests to another service's container, not even between two commands", async () => {
     const part = newPart();
     const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
     await part.apply(view({ one }));
     const before = JSON.parse(files.texts.get("layout.json") ?? "") as Layout;
-    // all spare ones but the one that is given up are gone
+    // Remove all spare backends, so the new route must reuse the backend of the removed one.
     const backends = before.backends.filter((backend) => backend.route !== undefined);
     files.texts.set("layout.json", JSON.stringify({ ...before, backends }));
     const seen = new Set<string>();
@@ -358,7 +359,7 @@ describe("a backend that changes hands", () => {
     expect([...seen].sort()).toEqual(["one.test 10.210.1.2:8080", "two.test 10.210.1.3:8080"]);
   });
 
-  test("goes on serving its route until the reload that brings another one for it", async () => {
+  test("a route keeps being served by its old backend until the reload that creates its new one", async () => {
     const part = newPart();
     const endpoints = [endpoint("10.210.1.2")];
     const steady = { routes: [route("steady.test", { sticky: true })], endpoints };

@@ -1,4 +1,5 @@
-// The ingress part over a proxy in memory, and short words for what a node is told.
+// Sets up the ingress controller with an in-memory proxy, and provides short builders for routes, endpoints and network
+// views.
 
 import { newAuthority, newCertificate, newKey } from "../../../src/certificates/x509.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
@@ -21,7 +22,7 @@ const SILENT = {
   with: () => SILENT,
 };
 
-/** A host with its proxy. */
+/** A fake host with its proxy, files and clock. */
 export class DoorHost {
   readonly files = new MemoryFiles();
   readonly stateFiles = new MemoryFiles();
@@ -29,7 +30,7 @@ export class DoorHost {
   readonly clock = new FakeClock();
   owners: Record<string, string> = {};
 
-  /** An agent's part: a second one over the same host is what a restart leaves. */
+  /** Creates an ingress controller. A second controller on the same host simulates an agent restart. */
   newPart(): IngressPart {
     return new IngressPart({
       paths: PATHS,
@@ -45,7 +46,7 @@ export class DoorHost {
   }
 }
 
-/** Of port 8080, without TLS unless told. */
+/** Builds a route, by default to port 8080 and without TLS. */
 export const route = (host: string, more: Partial<IngressSpec> = {}): IngressSpec => ({
   host,
   path: "/",
@@ -54,7 +55,7 @@ export const route = (host: string, more: Partial<IngressSpec> = {}): IngressSpe
   ...more,
 });
 
-/** One that takes requests. */
+/** Builds an endpoint that is ready by default. */
 export function endpoint(address: string, more: Partial<Endpoint> = {}): Endpoint {
   return { taskId: asId(`t${address}`), nodeId: asId("n1"), address, slot: 1, weight: 100, standing: "in", ...more };
 }
@@ -65,7 +66,7 @@ export type DoorService = {
   readonly maintenance?: boolean;
 };
 
-/** What a node is told: services by id. */
+/** Builds a node's network view from services keyed by ID. */
 export function view(services: Readonly<Record<string, DoorService>>, more: Partial<NetworkView> = {}): NetworkView {
   const all = Object.entries(services);
   return {
@@ -83,7 +84,7 @@ export function view(services: Readonly<Record<string, DoorService>>, more: Part
   } as unknown as NetworkView;
 }
 
-/** A chain with its key, from an authority of its own. */
+/** Returns a PEM certificate and its key, signed by a newly created CA. */
 export function pemFor(host: string): string {
   const [authorityKey, keyPem] = [newKey(), newKey()];
   const certificatePem = newAuthority("test", authorityKey, 0, 1e12);

@@ -1,5 +1,5 @@
-// The proxy's settings as text: one golden file with every option in it (the lab has the proxy itself check it), and hostile values that stay
-// inside their quotes.
+// Tests the rendered HAProxy config. A golden file covers every option (the lab tests have HAProxy validate it), and
+// hostile values must stay inside their quotes.
 
 import { join } from "node:path";
 import fc from "fast-check";
@@ -49,7 +49,7 @@ function layoutOf(routes: readonly WantedRoute[]) {
   );
 }
 
-test("the settings of a plain route, one with every option, and the spare ones are these", async () => {
+test("the HAProxy config for a plain route, a route with every option and a spare backend matches its golden file", async () => {
   const plain: IngressSpec = { host: "shop.example.com", path: "/", port: 8080, tls: "auto" };
   const routes = [wanted(FULL, ["10.210.1.2", "10.210.2.2"]), wanted(plain, ["10.210.1.3"])];
   const layout = layoutOf(routes);
@@ -64,7 +64,7 @@ test("the settings of a plain route, one with every option, and the spare ones a
   await expect(text).toMatchFileSnapshot(join(import.meta.dirname, "../../golden/haproxy.cfg"));
 });
 
-test("the settings with a route that is led by SNI are these: a door before the door, and one backend that reads nothing", async () => {
+test("the HAProxy config for an SNI route, with its TCP frontend and passthrough backend, matches its golden file", async () => {
   const tcp: IngressSpec = {
     host: "db.example.com",
     path: "/",
@@ -82,7 +82,7 @@ test("the settings with a route that is led by SNI are these: a door before the 
   await expect(text).toMatchFileSnapshot(join(import.meta.dirname, "../../golden/haproxy-tcp.cfg"));
 });
 
-test("what HAProxy 2.4 of Ubuntu 22.04 does not know is asked of later versions only", () => {
+test("directives that HAProxy 2.4 of Ubuntu 22.04 does not support appear only inside version conditions", () => {
   const routes = [wanted(FULL, ["10.210.1.2"])];
   const text = renderConfig({
     paths: { directory: DIRECTORY, runtimeDirectory: "/run/davit-ingress" },
@@ -95,7 +95,7 @@ test("what HAProxy 2.4 of Ubuntu 22.04 does not know is asked of later versions 
   expect(always).not.toMatch(/close-spread-time|host_only|set-var-fmt|http-after-response set-status/);
 });
 
-test("more addresses than the proxy takes in a line are several lines, and times are whole numbers", () => {
+test("an allow list that exceeds HAProxy's argument limit is split over several lines, and timeouts are rounded to integers", () => {
   const allow = Array.from({ length: 120 }, (_, at) => `10.0.0.${at}`);
   const spec: IngressSpec = { ...FULL, allow, responseTimeoutMs: 10.4 };
   const lines = renderBackendBody(backendInput(wanted(spec, [])), hash);
@@ -105,7 +105,7 @@ test("more addresses than the proxy takes in a line are several lines, and times
   expect(lines).toContain("timeout server 10ms");
 });
 
-test("planning the same routes again changes nothing, and a route that goes leaves its backend to the next", () => {
+test("planning backends again for the same routes changes nothing, and a new route reuses the existing backends", () => {
   const [one, two] = [
     wanted({ host: "a.test", path: "/", port: 1, tls: "off" }, []),
     wanted({ host: "b.test", path: "/", port: 1, tls: "off" }, []),
@@ -125,7 +125,10 @@ test("planning the same routes again changes nothing, and a route that goes leav
   expect(second.backends.map(({ name }) => name).sort()).toEqual(first.backends.map(({ name }) => name).sort());
 });
 
-/** As the proxy reads a word: strong quotes hold anything, a backslash outside of them the next character. Undefined when it is not one word. */
+/**
+ * Parses one argument as HAProxy does: single quotes protect everything, and a backslash outside them escapes the next
+ * character. Returns undefined if the text is not exactly one argument.
+ */
 function unquoted(text: string): string | undefined {
   if (/[\r\n]/.test(text)) return undefined;
   let word = "";
@@ -140,7 +143,7 @@ function unquoted(text: string): string | undefined {
   return isInside ? undefined : word;
 }
 
-test("whatever a value holds, the proxy reads it as one word", () => {
+test("HAProxy parses any quoted value as exactly one argument", () => {
   const words = fc.oneof(fc.string({ unit: "grapheme-ascii" }), fc.stringMatching(/^[' "#\\%$\r\n]*$/));
   const onOneLine = (text: string): string => text.replace(/\r\n?|\n/g, " ");
   const check = () => fc.assert(fc.property(words, (text) => unquoted(quoteWord(text)) === onOneLine(text)));

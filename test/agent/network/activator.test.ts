@@ -1,5 +1,6 @@
-// Holding connections for a service that is asleep, over real sockets of this machine: what is held and joined, what wakes and what does not, who
-// gives up, and that a service that has just come is not run over.
+// Tests the activator over real local sockets. It holds connections to a sleeping service, wakes the service, and
+// forwards the connections gradually so that they do not overload it. Also covers timeouts and connections that must
+// not wake the service.
 
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
@@ -20,10 +21,10 @@ afterEach(() => {
   for (const cleanup of cleanups.splice(0)) cleanup();
 });
 
-/** The service's program: says in upper case what it hears, on a port of its own. */
+/** Plays the service: listens on its own port and echoes its input in upper case. */
 class Program {
   readonly sockets = new Set<Socket>();
-  /** Whether it answers what it is asked. */
+  /** Whether the server replies to its input. */
   isAnswering = true;
   readonly #server: Server;
 
@@ -52,7 +53,7 @@ class Program {
   }
 }
 
-/** An activator for one service whose program is at a port of this machine, as if it were the node's bridge. */
+/** Starts an activator for one sleeping service on a local port. The loopback network plays the node's bridge. */
 async function asleep(port: number): Promise<{
   readonly clock: FakeClock;
   readonly waiting: (readonly ServiceId[])[];
@@ -83,7 +84,10 @@ async function asleep(port: number): Promise<{
   return { clock, waiting, activator, follow: (endpoints) => void follow(endpoints), at };
 }
 
-/** A caller; `heard` resolves with all that it was told once the other side ends or cuts it. */
+/**
+ * Connects a client. `heard` resolves with the received text when the other side closes the connection, or with "cut"
+ * on a reset.
+ */
 async function call(
   at: number,
   says: string | undefined,
@@ -107,8 +111,8 @@ async function until(isSo: () => boolean): Promise<void> {
   expect(isSo()).toBe(true);
 }
 
-describe("a call of a service that is asleep", () => {
-  test("is held, told, and joined to an endpoint with all that it has said", async () => {
+describe("connections to a sleeping service", () => {
+  test("a connection to a sleeping service is held, reported, and then forwarded to an endpoint with all its buffered data", async () => {
     const program = await Program.start();
     const { follow, waiting, at, activator } = await asleep(program.port);
     const { heard } = await call(at, "hello");
@@ -119,7 +123,7 @@ describe("a call of a service that is asleep", () => {
     expect(await heard).toBe("HELLO");
   });
 
-  test("is told again every second for as long as it waits, and no longer", async () => {
+  test("the activator reports a held connection every second until it is forwarded", async () => {
     const program = await Program.start();
     const { follow, waiting, at, clock } = await asleep(program.port);
     const { heard } = await call(at, "hello");
@@ -132,7 +136,7 @@ describe("a call of a service that is asleep", () => {
     expect(waiting).toHaveLength(3);
   });
 
-  test("wakes nobody when it says nothing and ends at once, and does when it stays", async () => {
+  test("a connection that closes immediately without data does not wake the service, but a silent one that stays open does", async () => {
     const { waiting, at, clock } = await asleep(1);
     const { heard } = await call(at, "");
     await heard;
@@ -144,7 +148,7 @@ describe("a call of a service that is asleep", () => {
     expect(waiting).toEqual([["s1"]]);
   });
 
-  test("is cut after a minute in which nobody came", async () => {
+  test("a held connection is reset when no endpoint appears within a minute", async () => {
     const { at, waiting, clock } = await asleep(1);
     const { heard } = await call(at, "hello");
     await until(() => waiting.length > 0);
@@ -152,7 +156,7 @@ describe("a call of a service that is asleep", () => {
     expect(await heard).toBe("cut");
   });
 
-  test("goes to another endpoint when the first refuses", async () => {
+  test("a held connection is forwarded to another endpoint when the first one refuses it", async () => {
     const program = await Program.start();
     const { follow, waiting, at } = await asleep(program.port);
     const { heard } = await call(at, "hello");
@@ -162,7 +166,7 @@ describe("a call of a service that is asleep", () => {
   });
 });
 
-test("of many held calls some are let go at a time: the next once one was answered, or a second later", async () => {
+test("the activator forwards 32 of 50 held connections first, and the rest a second later if the service has not answered", async () => {
   const program = await Program.start();
   program.isAnswering = false;
   const { follow, waiting, at, clock } = await asleep(program.port);
@@ -179,7 +183,7 @@ test("of many held calls some are let go at a time: the next once one was answer
   expect(calls).toHaveLength(50);
 });
 
-test("a service that may not fall asleep any more is listened for no longer", async () => {
+test("the activator stops listening for a service that no longer scales to zero", async () => {
   const { at, activator } = await asleep(1);
   const view = viewOf([service(1, "web", [])]);
   expect(activator.follow({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } }).size).toBe(0);

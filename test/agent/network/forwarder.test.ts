@@ -1,11 +1,11 @@
-// Questions that are not the cluster's, asked of servers on this machine.
+// Tests how DNS queries for names outside the cluster are forwarded to upstream servers, using servers on this machine.
 
 import { networkInterfaces } from "node:os";
 import { afterEach, expect, test } from "vitest";
 import { Forwarder } from "../../../workers/agent/network/dns/forwarder.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
-/** Number 0x0102, one question: "a" IN A. */
+/** A query with ID 0x0102 and one question: "a" IN A. */
 const QUERY = Uint8Array.from([1, 2, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1, 97, 0, 0, 1, 0, 1]);
 const [NO_ERROR, SERVFAIL, NXDOMAIN, REFUSED] = [0, 2, 3, 5];
 
@@ -15,7 +15,7 @@ afterEach(() => {
   for (const socket of sockets.splice(0)) socket.close();
 });
 
-/** A server that answers every question with this code. Gives its port. */
+/** Starts a DNS server that answers every query with this response code. Returns its port. */
 async function serve(address: string, code: number, port = 0): Promise<number> {
   const socket = await Bun.udpSocket({
     hostname: address,
@@ -45,18 +45,18 @@ test.each([
   ["the second is asked when the first refuses", REFUSED, NXDOMAIN, NXDOMAIN],
   ["the first one's refusal is told when nobody knows", REFUSED, SERVFAIL, REFUSED],
   ["that there is no such name is an answer", NXDOMAIN, NO_ERROR, NXDOMAIN],
-])("of two servers %s", async (_, first, second, expected) => {
+])("when a DNS query is forwarded to two upstream servers, %s", async (_, first, second, expected) => {
   const port = await serve("127.0.0.2", first);
   await serve("127.0.0.3", second, port);
   expect(await codeFrom(port, ["127.0.0.2", "127.0.0.3"])).toBe(expected);
 });
 
-test("a server that is named with its link is asked on it, and is a failure when nobody listens there", async () => {
+test("an upstream DNS server with an IPv6 zone is queried on that interface, and the result is SERVFAIL when nothing listens there", async () => {
   const port = await serve("::", NO_ERROR);
   const own = Object.entries(networkInterfaces()).flatMap(([link, addresses = []]) =>
     addresses.filter(({ address }) => address.startsWith("fe80:")).map(({ address }) => `${address}%${link}`),
   );
-  // only addresses of this machine: it may have none on a link
+  // Use only this machine's addresses. It may have no link-local address.
   const servers = own.length > 0 ? own.slice(0, 1) : ["::1"];
   expect(await codeFrom(port, servers)).toBe(NO_ERROR);
   for (const socket of sockets.splice(0)) socket.close();

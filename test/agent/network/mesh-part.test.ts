@@ -1,4 +1,5 @@
-// When the mesh is looked at: each look starts a dozen programs, and a node's tasks change far more often than its mesh.
+// Tests when the mesh controller reconciles the host. Each run starts a dozen programs, and a node's tasks change far
+// more often than its mesh.
 
 import { expect, test } from "vitest";
 import type { MeshRoutes } from "../../../src/core/model/routes.ts";
@@ -8,7 +9,7 @@ import { NODE } from "../agent-world.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { silentLog } from "../../fakes/silent-log.ts";
 
-/** The node itself is not in it, so that nothing of this machine is changed. */
+/** This mesh does not include the node itself, so the tests change nothing on this machine. */
 const MESH: MeshRoutes = {
   kind: "mesh",
   addressPool: "10.210.0.0/16",
@@ -36,7 +37,7 @@ class Mesh {
     lookAgainMs: 25_000,
   });
 
-  /** Hands it a view; true if it looked at the host. */
+  /** Applies a view. Returns true if the controller ran any program on the host. */
   async looksAt(mesh: MeshRoutes = MESH, node: NodeWork = NODE): Promise<boolean> {
     const before = this.#programs;
     await this.#part.apply({ mesh, node });
@@ -44,7 +45,7 @@ class Mesh {
   }
 }
 
-test("a mesh that did not change is looked at again after a while only", async () => {
+test("an unchanged mesh is reconciled again only after the recheck interval", async () => {
   const mesh = new Mesh();
   expect(await mesh.looksAt()).toBe(true);
   expect(await mesh.looksAt(structuredClone(MESH), structuredClone(NODE))).toBe(false);
@@ -54,7 +55,7 @@ test("a mesh that did not change is looked at again after a while only", async (
   expect(await mesh.looksAt()).toBe(true);
 });
 
-test("a mesh or a node that changed is looked at at once", async () => {
+test("the mesh is reconciled immediately when the mesh or the node changes", async () => {
   const mesh = new Mesh();
   await mesh.looksAt();
   const changed = { ...MESH, port: 51_821 };
@@ -62,7 +63,7 @@ test("a mesh or a node that changed is looked at at once", async () => {
   expect(await mesh.looksAt(changed, { ...NODE, subnet: "10.210.2.0/24" })).toBe(true);
 });
 
-test("what could not be put in force is tried again at the next call", async () => {
+test("a failed mesh reconciliation is retried on the next call", async () => {
   const mesh = new Mesh();
   await mesh.looksAt();
   mesh.isBroken = true;

@@ -1,4 +1,5 @@
-// What the mesh puts into a kernel: golden texts of the plan, of the changes to it from nothing, and of a second look that changes nothing.
+// Tests the kernel configuration that is planned for the mesh: golden files for the first setup, and the changes from
+// an existing state.
 
 import { describe, expect, test } from "vitest";
 import { changesTo, changesToNothing, differsFromPlan } from "../../../workers/agent/network/mesh/changes.ts";
@@ -29,7 +30,7 @@ function planned(mesh = meshOf(3), below: Underlay = underlay): MeshPlan {
   return plan;
 }
 
-/** The kernel as it is after the plan was made true. */
+/** Returns the kernel state after the plan has been applied. */
 function stateOf(plan: MeshPlan): MeshState {
   const link = (mtu: number, address: string): MeshState["mesh"] => ({ mtu, address, isUp: true });
   return {
@@ -44,15 +45,15 @@ function stateOf(plan: MeshPlan): MeshState {
   };
 }
 
-describe("with encryption", () => {
-  test("all of it, from nothing", async () => {
+describe("the mesh with encryption", () => {
+  test("the commands that set up an encrypted mesh from scratch match their golden file", async () => {
     const changes = changesTo(planned(), EMPTY_STATE);
     await expect(`${changes.ip.join("\n")}\n---\n${changes.bridge.join("\n")}\n`).toMatchFileSnapshot(
       "../../golden/mesh-wireguard.txt",
     );
   });
 
-  test("peers, for wg syncconf", () => {
+  test("the WireGuard config for wg syncconf lists every other node as a peer", () => {
     const wireguard = planned().wireguard;
     expect(wireguard === undefined ? "" : renderWireguard(wireguard, "secret=")).toBe(
       "[Interface]\nPrivateKey = secret=\nListenPort = 51820\n\n" +
@@ -61,7 +62,7 @@ describe("with encryption", () => {
     );
   });
 
-  test("a node without a key yet is no peer, and one whose name does not resolve is a peer that must begin", () => {
+  test("a node without a key is not a WireGuard peer, and a node whose name does not resolve is a peer without an endpoint", () => {
     const { meshKey: _, ...keyless } = meshNode(2);
     const mesh = meshOf(3, { nodes: [meshNode(1), keyless, meshNode(3)] });
     const endpoints = new Map([["n1", "192.0.2.1"]]);
@@ -70,7 +71,7 @@ describe("with encryption", () => {
     ]);
   });
 
-  test("sizes follow the link: 1420 and 1370 on Ethernet, more where there is more, never below what IPv6 software expects", () => {
+  test("the mesh MTUs follow the host link: 1420 and 1370 on Ethernet, more with jumbo frames, and at least 1280 for WireGuard", () => {
     const sizes = (linkMtu: number): unknown => {
       const plan = planned(meshOf(2), { ...underlay, linkMtu });
       return [plan.wireguard?.mtu, plan.tunnel.mtu];
@@ -81,15 +82,15 @@ describe("with encryption", () => {
   });
 });
 
-describe("without encryption", () => {
-  test("all of it, from nothing", async () => {
+describe("the mesh without encryption", () => {
+  test("the commands that set up an unencrypted mesh from scratch match their golden file", async () => {
     const changes = changesTo(planned(meshOf(3, { encryption: "off" })), EMPTY_STATE);
     await expect(`${changes.ip.join("\n")}\n---\n${changes.bridge.join("\n")}\n`).toMatchFileSnapshot(
       "../../golden/mesh-off.txt",
     );
   });
 
-  test("a node whose name does not resolve is left out until it does", () => {
+  test("an unencrypted mesh omits a node whose name does not resolve", () => {
     const endpoints = new Map([["n3", "192.0.2.3"]]);
     const plan = planned(meshOf(3, { encryption: "off" }), { ...underlay, endpoints });
     expect(plan.forwarding).toEqual(["02:64:76:00:00:03 dst 192.0.2.3"]);
@@ -97,15 +98,15 @@ describe("without encryption", () => {
   });
 });
 
-describe("changes", () => {
-  test("are none when all is as it must be", () => {
+describe("changes to an existing mesh", () => {
+  test("no mesh changes are planned when the kernel state matches the plan", () => {
     for (const encryption of ["wireguard", "off"] as const) {
       const plan = planned(meshOf(3, { encryption }));
       expect(changesTo(plan, stateOf(plan))).toEqual({ ip: [], bridge: [] });
     }
   });
 
-  test("of a node that leaves take its routes, rules and addresses away, and touch nobody else's", () => {
+  test("removing a node from the mesh deletes its routes, rules and addresses and leaves those of other nodes alone", () => {
     const changes = changesTo(planned(meshOf(2)), stateOf(planned()));
     expect([...changes.ip, ...changes.bridge].every((line) => / del /.test(line) && !line.includes("10.210.2."))).toBe(
       true,
@@ -114,7 +115,7 @@ describe("changes", () => {
     expect(changes.bridge).toEqual(["fdb del 02:64:76:00:00:03 dst 10.210.0.3 dev davit-vx self"]);
   });
 
-  test("of a route put it in the place of the old one, without a moment with neither", () => {
+  test("a changed mesh route is replaced atomically instead of being deleted and added", () => {
     const plan = planned();
     const old = new Set([...plan.routes].map((route) => route.replace("src 10.210.0.1", "src 10.210.0.9")));
     const lines = changesTo(plan, { ...stateOf(plan), routes: old }).ip;
@@ -122,7 +123,7 @@ describe("changes", () => {
     expect(lines.length).toBeGreaterThan(0);
   });
 
-  test("of the MTU do not set the tunnel's address again, which would drop its neighbours", () => {
+  test("an MTU change does not set the tunnel's MAC address again, which would drop its neighbour entries", () => {
     const smaller = planned(meshOf(3), { ...underlay, linkMtu: 1_400 });
     expect(changesTo(smaller, stateOf(planned())).ip).toEqual([
       "link set davit-vx mtu 1270 up",
@@ -130,7 +131,7 @@ describe("changes", () => {
     ]);
   });
 
-  test("of the tunnel's address add its neighbours again, and delete none that the kernel has dropped", () => {
+  test("changing the tunnel's MAC address adds its neighbour entries again and does not delete those that the kernel has dropped", () => {
     const tunnel = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
     const lines = changesTo(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
     expect(lines.filter((line) => /^(link|neigh) /.test(line))).toEqual([
@@ -139,19 +140,19 @@ describe("changes", () => {
     ]);
   });
 
-  test("of encryption keep the tunnel and its address, so that its routes stay", () => {
+  test("turning on mesh encryption keeps the tunnel's address, so its routes stay", () => {
     const off = planned(meshOf(3, { encryption: "off" }));
     const lines = changesTo(planned(), stateOf(off)).ip;
     expect(lines.some((line) => line.startsWith("addr del"))).toBe(false);
   });
 
-  test("to nothing take every rule, route and link of ours", () => {
+  test("removing the mesh deletes all of davit's rules, routes and links", () => {
     const lines = changesToNothing(stateOf(planned()));
     expect(lines.slice(-2)).toEqual(["link del davit-vx", "link del davit-wg"]);
     expect(lines.filter((line) => line.startsWith("rule del"))).toHaveLength(4);
   });
 
-  test("of peers are told by key, port and networks; an endpoint that a peer itself told is left alone", () => {
+  test("the WireGuard state differs from the plan when the key, port or peers differ, but not when a peer has roamed to another endpoint", () => {
     const wireguard = planned().wireguard;
     if (wireguard === undefined) throw new Error("no wireguard");
     const peers = new Map(
@@ -169,17 +170,17 @@ describe("changes", () => {
   });
 });
 
-test("a strict reverse path filter of the host is loosened on our links, and otherwise off there", () => {
+test("rp_filter on davit's links is loose when the host's filter is strict, and off otherwise", () => {
   const path = "net/ipv4/conf/davit-vx/rp_filter";
   expect(planned().sysctls[path]).toBe("0");
   expect(planned(meshOf(2), { ...underlay, reversePathFilter: 1 }).sysctls[path]).toBe("2");
 });
 
-test("a node that is not in the mesh yet plans nothing", () => {
+test("a node that is not in the mesh yet gets no mesh plan", () => {
   expect(planMesh(meshOf(2), "n9", underlay)).toBeUndefined();
 });
 
-test("packet rules, unit and setup of the mesh", async () => {
+test("the mesh's packet rules, systemd unit and setup script match their golden file", async () => {
   const changes = changesTo(planned(meshOf(2)), EMPTY_STATE);
   const texts = [
     renderPacketRules(meshOf(3), "n1", underlay),

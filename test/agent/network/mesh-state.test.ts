@@ -1,4 +1,5 @@
-// What ip, bridge and wg of Debian 12 answer, read into the texts that the plan is compared with.
+// Tests how the output of ip, bridge and wg on Debian 12 is parsed into the strings that are compared with the mesh
+// plan.
 
 import { expect, test } from "vitest";
 import {
@@ -10,7 +11,7 @@ import {
   parseWireguard,
 } from "../../../workers/agent/network/mesh/read-state.ts";
 
-test("routes of our protocol, with their tables", () => {
+test("the output of ip route is parsed into routes with their routing tables", () => {
   const output =
     '[{"dst":"default","gateway":"10.210.0.2","dev":"davit-vx","table":"7302","flags":["onlink"]},' +
     '{"dst":"10.210.0.2","dev":"davit-wg","scope":"link","prefsrc":"10.210.0.1","flags":[]},' +
@@ -24,7 +25,7 @@ test("routes of our protocol, with their tables", () => {
   expect(parseRoutes("[{}]").size).toBe(0);
 });
 
-test("rules of our preferences alone", () => {
+test("the output of ip rule is parsed into only the rules that have davit's priorities", () => {
   const output =
     '[{"priority":0,"src":"all","table":"local"},' +
     '{"priority":7300,"src":"all","dst":"10.210.0.0","dstlen":24,"ipproto":"udp","dport":7373,"table":"main"},' +
@@ -40,7 +41,7 @@ test("rules of our preferences alone", () => {
   ]);
 });
 
-test("links with size, state and addresses", () => {
+test("network links are parsed with their MTU, state and addresses", () => {
   const output =
     '[{"ifindex":4,"ifname":"davit-vx","flags":["BROADCAST","UP"],"mtu":1370,"address":"02:64:76:00:00:01",' +
     '"addr_info":[{"family":"inet","local":"10.210.0.1","prefixlen":32},{"family":"inet6","local":"fe80::1","prefixlen":64}]},' +
@@ -55,7 +56,7 @@ test("links with size, state and addresses", () => {
   expect(links.get("davit-wg")).toEqual({ mtu: 1420, address: "", isUp: false, addresses: [] });
 });
 
-test("neighbours and where the tunnel sends their frames", () => {
+test("neighbour entries and the tunnel's forwarding entries are parsed from the output of ip and bridge", () => {
   expect([...parseNeighbours('[{"dst":"10.210.0.2","lladdr":"02:64:76:00:00:02","state":["PERMANENT"]}]')]).toEqual([
     "10.210.0.2 lladdr 02:64:76:00:00:02",
   ]);
@@ -64,7 +65,7 @@ test("neighbours and where the tunnel sends their frames", () => {
   expect([...parseForwarding(forwarding)]).toEqual(["02:64:76:00:00:02 dst 10.210.0.2"]);
 });
 
-test("peers with their networks, endpoint and last handshake", () => {
+test("WireGuard peers are parsed with their allowed networks, endpoint and last handshake", () => {
   const dump =
     "priv\tpub\t51820\toff\nkey2\t(none)\t192.0.2.2:51820\t10.210.2.0/24,10.210.0.2/32\t1764000000\t1\t2\t25\nkey3\t(none)\t(none)\t(none)\t0\t0\t0\toff\n";
   expect(parseWireguard(dump)).toEqual({

@@ -1,4 +1,4 @@
-// A cluster as its routes describe it, for tests of what nodes make of routes: two stacks that share one network, on three nodes.
+// Builds mesh nodes, endpoints and services for tests of how nodes apply routes (their network configuration).
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, MeshRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
@@ -40,7 +40,7 @@ export function endpoint(node: number, last: number, changes: Partial<Endpoint> 
   };
 }
 
-/** A service of a stack, on the stack's default network unless told. */
+/** Builds a service of a stack, by default in the stack's default network. */
 export function serviceRoutes(stack: string, shortName: string, changes: Partial<ServiceRoutes> = {}): ServiceRoutes {
   return {
     kind: "service",

@@ -1,4 +1,5 @@
-// Questions and answers as bytes: codes that make every resolver library go on, sizes, and what nobody should send.
+// Tests DNS responses at the byte level: response codes that every resolver library handles well, size limits, and
+// malformed packets.
 
 import { type Answer, decode, encode, type Packet } from "dns-packet";
 import { describe, expect, test } from "vitest";
@@ -36,24 +37,24 @@ function answerTo(
   return { ...packet, code: (response.bytes[3] ?? 0) & 0x0f };
 }
 
-describe("an answer", () => {
-  test("has the question's number and letters, and a short life", () => {
+describe("DNS responses", () => {
+  test("a DNS response keeps the query's ID and letter case and has a short TTL", () => {
     const answer = answerTo(question("WeB"));
     expect(answer.id).toBe(77);
     expect(answer.questions?.[0]?.name).toBe("WeB");
     expect(answer.answers).toEqual([expect.objectContaining({ name: "WeB", type: "A", data: "10.210.224.1", ttl: 3 })]);
   });
 
-  test("to an unknown label is that there is no such name, not a failure", () => {
+  test("a DNS query for an unknown single-label name gets NXDOMAIN, not SERVFAIL", () => {
     expect(answerTo(question("nothing")).code).toBe(3);
   });
 
-  test("for IPv6 of a known name is empty and no error", () => {
+  test("an AAAA query for a known name gets an empty response without an error", () => {
     const answer = answerTo(question("web", { questions: [{ type: "AAAA", name: "web" }] }));
     expect([answer.code, answer.answers]).toEqual([0, []]);
   });
 
-  test("that does not fit says so over UDP, is whole over TCP, and fits more for those who take more", () => {
+  test("a large DNS response is truncated over plain UDP, but complete over TCP or with a larger EDNS payload size", () => {
     const cut = answerTo(question("many"));
     expect([cut.flag_tc, cut.answers]).toEqual([true, []]);
     expect(answerTo(question("many"), asker, "tcp").answers).toHaveLength(40);
@@ -71,17 +72,17 @@ describe("an answer", () => {
     expect([wide.flag_tc, wide.answers?.length]).toEqual([false, 40]);
   });
 
-  test("to one whose routes did not come yet is a failure, so that it asks again", () => {
+  test("a DNS query from a container that is not in the routes yet gets SERVFAIL, so the client retries", () => {
     expect(answerTo(question("web"), zone.askerAt("10.210.1.99")).code).toBe(2);
   });
 
-  test("to anybody from outside is a refusal, of outside names too", () => {
+  test("a DNS query from outside the cluster is refused, for external names too", () => {
     expect(answerTo(question("web"), zone.askerAt("192.0.2.1")).code).toBe(5);
     expect(answerTo(question("example.org"), zone.askerAt("192.0.2.1")).code).toBe(5);
   });
 });
 
-describe("an answer that is given again", () => {
+describe("cached DNS responses", () => {
   const responder = new Responder(zone);
   const ask = (from: string, bytes: Buffer): ReturnType<typeof decode> => {
     const response = responder.respond(zone.askerAt(from), bytes, "udp");
@@ -89,14 +90,14 @@ describe("an answer that is given again", () => {
     return decode(Buffer.from(response.bytes));
   };
 
-  test("has the number of the question that it answers, and the letters too", () => {
+  test("a cached DNS response has the ID and letter case of the query that it answers", () => {
     expect(ask("10.210.1.10", question("web")).id).toBe(77);
     const again = ask("10.210.1.10", question("web", { id: 78 }));
     expect([again.id, again.answers?.length]).toEqual([78, 1]);
     expect(ask("10.210.1.10", question("wEb")).questions?.[0]?.name).toBe("wEb");
   });
 
-  test("is not given to somebody who may know less", () => {
+  test("a cached DNS response is not served to a client that may not see that name", () => {
     const host = responder.respond(zone.askerAt("10.210.1.1"), question("many.shop"), "tcp");
     expect(host.kind).toBe("reply");
     expect(ask("10.210.1.10", question("web")).answers).toHaveLength(1);
@@ -105,8 +106,8 @@ describe("an answer that is given again", () => {
   });
 });
 
-describe("bytes that are no question", () => {
-  test("are dropped when they are answers or too short, and refused in kind otherwise", () => {
+describe("invalid DNS packets", () => {
+  test("the DNS server drops responses and short packets, and answers other invalid queries with the matching error code", () => {
     expect(respond(zone, asker, new Uint8Array(5), "udp")).toEqual({ kind: "drop" });
     expect(respond(zone, asker, encode({ type: "response", id: 1 }), "udp")).toEqual({ kind: "drop" });
     const damaged = question("web");
@@ -119,7 +120,7 @@ describe("bytes that are no question", () => {
     expect(answerTo(question("web", { questions: [] })).code).toBe(1);
   });
 
-  test("never make it throw, whatever they are", () => {
+  test("the DNS server does not throw on corrupted or truncated packets", () => {
     const start = question("web");
     for (let seed = 1; seed <= 2_000; seed++) {
       const bytes = Uint8Array.from(start);

@@ -1,4 +1,5 @@
-// Names by who asks: services that share a network with the asker, tasks, aliases, ports, and addresses back to names.
+// Tests the cluster's DNS zone, whose answers depend on the client: services in shared networks, task names, aliases,
+// named ports and reverse lookups.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -48,35 +49,35 @@ function addresses(asker: Asker, name: string): readonly string[] | string {
     : answer.kind;
 }
 
-describe("a name", () => {
-  test("of a service in the asker's own stack is its virtual address, by short, full and qualified name", () => {
+describe("name lookups", () => {
+  test("a service in the client's own stack resolves to its virtual address by short, full and qualified name", () => {
     for (const name of ["web", "shop_web", "web.shop"]) expect(addresses(inShop, name)).toEqual(["10.210.224.1"]);
   });
 
-  test("that two stacks have means the one of the asker's own stack", () => {
+  test("a short name that exists in two stacks resolves to the service in the client's own stack", () => {
     expect(addresses(inBlog, "web")).toEqual(["10.210.224.2"]);
   });
 
-  test("that two others have means both, and the qualified name tells them apart", () => {
+  test("a short name that exists in two other stacks resolves to both services, and the qualified name selects one", () => {
     expect(addresses(inGate, "web")).toEqual(["10.210.224.1", "10.210.224.2"]);
     expect(addresses(inGate, "web.blog")).toEqual(["10.210.224.2"]);
   });
 
-  test("of a service that shares no network with the asker does not exist, and is asked nowhere else", () => {
+  test("a service that shares no network with the DNS client does not resolve, and the query is not forwarded", () => {
     for (const name of ["db", "db.shop", "shop_db", "tasks.db", "tasks.db.shop"])
       expect(addresses(inGate, name)).toBe("absent");
   });
 
-  test("of a service without a virtual address is its ready tasks", () => {
+  test("a service without a virtual address resolves to its ready tasks", () => {
     expect(addresses(inShop, "db")).toEqual(["10.210.2.20"]);
   });
 
-  test("given as an alias is known in that network only, in any case of letters", () => {
+  test("a network alias resolves only inside that network, regardless of letter case", () => {
     expect(addresses(inGate, "store.example")).toEqual(["10.210.224.1"]);
     expect(addresses(inShop, "store.example")).toBe("absent");
   });
 
-  test("of a container leads to its service, unless a service has that name itself, and may be a public one for others", () => {
+  test("a container name resolves to its service unless another service has that name, and clients outside its networks resolve a dotted one upstream", () => {
     const address = (last: number): string => `10.210.224.${last}`;
     const named = new Zone(
       {
@@ -104,7 +105,7 @@ describe("a name", () => {
     expect(found(outside, "mail.example.com")).toBe("unknown");
   });
 
-  test("of a link is known to the linking service alone, and goes before a service of that name", () => {
+  test("a link name resolves only for the linking service and takes precedence over a service of that name", () => {
     const links = [{ name: "Db", service: "shop_store" }];
     const linked = new Zone(
       {
@@ -124,27 +125,27 @@ describe("a name", () => {
     expect(record(linked.askerAt("10.210.1.51"))).toMatchObject({ records: [{ name: "db", address: "10.210.224.2" }] });
   });
 
-  test("with tasks. before it is the ready tasks alone, and with a number before that the one of this slot", () => {
+  test("tasks.NAME resolves to the service's ready tasks, and N.tasks.NAME to the ready task in slot N", () => {
     expect(addresses(inShop, "tasks.web")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "tasks.web.shop")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "2.tasks.web")).toEqual(["10.210.2.10"]);
     expect(addresses(inShop, "3.tasks.web")).toBe("absent");
   });
 
-  test("of one label that nobody has does not exist; one with dots may be known elsewhere", () => {
+  test("an unknown single-label name does not exist, while an unknown name with dots is left to upstream DNS servers", () => {
     expect(addresses(inShop, "nothing")).toBe("absent");
     expect(addresses(inShop, "tasks.nothing")).toBe("absent");
     expect(addresses(inShop, "example.org")).toBe("unknown");
     expect(addresses(inShop, "")).toBe("absent");
   });
 
-  test("has no address of IPv6, which is not the same as no name", () => {
+  test("an AAAA lookup of a service finds the name but returns no records", () => {
     expect(zone.answer(inShop, "web", "AAAA")).toEqual({ kind: "found", records: [], additional: [] });
   });
 });
 
-describe("a named port", () => {
-  test("is the service's name with its port", () => {
+describe("named ports", () => {
+  test("an SRV lookup of a named port returns the service's name and port", () => {
     expect(zone.answer(inShop, "_http._tcp.web", "SRV")).toEqual({
       kind: "found",
       records: [{ type: "SRV", name: "_http._tcp.web", target: "web.shop", port: 8080 }],
@@ -152,7 +153,7 @@ describe("a named port", () => {
     });
   });
 
-  test("of tasks is each ready one, under a name that leads to it alone", () => {
+  test("an SRV lookup of a port under tasks.NAME returns each ready task, under a name that resolves to only that task", () => {
     const answer = zone.answer(inShop, "_http._tcp.tasks.web", "SRV");
     expect(answer.kind === "found" && answer.records.map((record) => record.type === "SRV" && record.target)).toEqual([
       "1.tasks.web.shop",
@@ -161,7 +162,7 @@ describe("a named port", () => {
     expect(addresses(inShop, "2.tasks.web.shop")).toEqual(["10.210.2.10"]);
   });
 
-  test("that the service does not have is no name; of nobody's service it may be known elsewhere", () => {
+  test("an SRV name for a port that the service lacks does not exist, while one in an external domain is left to upstream servers", () => {
     expect(zone.answer(inShop, "_http._udp.web", "SRV").kind).toBe("absent");
     expect(zone.answer(inShop, "_http._tcp.nothing", "SRV").kind).toBe("absent");
     expect(zone.answer(inShop, "_ldap._tcp.example.org", "SRV").kind).toBe("unknown");
@@ -170,8 +171,8 @@ describe("a named port", () => {
   });
 });
 
-describe("an address", () => {
-  test("leads back to the name of its service or task, for those who may know it", () => {
+describe("reverse lookups", () => {
+  test("a reverse lookup returns the name of the service or task only to clients that share a network with it", () => {
     const nameOf = (asker: Asker, name: string): unknown => {
       const answer = zone.answer(asker, `${name}.in-addr.arpa`, "PTR");
       return answer.kind === "found"
@@ -186,15 +187,15 @@ describe("an address", () => {
   });
 });
 
-describe("who asks", () => {
-  test("from a node's own address knows all names; from an address that nobody has, none", () => {
+describe("DNS clients", () => {
+  test("a node's own address can resolve all service names, while other addresses without a task count as unknown or external clients", () => {
     expect(addresses(zone.askerAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(addresses(zone.askerAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(zone.askerAt("10.210.1.77")).toEqual({ kind: "stranger" });
     expect(zone.askerAt("192.0.2.9")).toEqual({ kind: "outside" });
   });
 
-  test("is still a member of its networks when it is no longer ready", () => {
+  test("a task that is not ready or is draining can still resolve the names in its networks", () => {
     expect(addresses(zone.askerAt("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
     expect(addresses(zone.askerAt("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
   });

@@ -1,4 +1,4 @@
-// What of depends_on is refused when a stack is deployed, and which services get new tasks because others do.
+// Tests which depends_on entries a deploy rejects, and which services are restarted when a dependency gets new tasks.
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -30,8 +30,8 @@ async function faultsOf(...services: readonly ServiceSpec[]): Promise<readonly s
   return [];
 }
 
-describe("depends_on is refused", () => {
-  test("when it comes back to the service itself, with the way", async () => {
+describe("depends_on validation", () => {
+  test("a circular depends_on is rejected, and the error shows the cycle", async () => {
     const faults = await faultsOf(
       service("web", [after("api")]),
       service("api", [after("db")]),
@@ -40,14 +40,14 @@ describe("depends_on is refused", () => {
     expect(faults).toEqual(["shop_web: depends_on is circular: shop_web → shop_api → shop_db → shop_web"]);
   });
 
-  test("when the stack has no such service, with the nearest; not when it need not be there", async () => {
+  test("a dependency on an unknown service is rejected with a suggestion, unless it is optional", async () => {
     const web = service("web", [after("dbb"), after("gone", { required: false })]);
     expect(await faultsOf(web, service("db"))).toEqual([
       "shop_web: depends_on shop_dbb: the stack has no such service; did you mean shop_db?",
     ]);
   });
 
-  test("when its condition can never hold", async () => {
+  test("a depends_on condition that can never be met is rejected", async () => {
     const seed = {
       ...service("seed", [], { mode: { kind: "replicated-job", completions: 1, concurrency: 1 } }),
       job: JOB,
@@ -63,7 +63,7 @@ describe("depends_on is refused", () => {
   });
 });
 
-describe("restart: true", () => {
+describe("depends_on with restart: true", () => {
   const withDb = after("db", { restart: true });
   const stack = (image: string) =>
     stackOf("shop", [
@@ -77,7 +77,7 @@ describe("restart: true", () => {
     return Object.fromEntries([...backend.world().state.service.values()].map(({ name, force }) => [name, force]));
   }
 
-  test("restarts nothing when the other only gets its ports of expose, as after an upgrade", async () => {
+  test("a service with restart: true is not restarted when its dependency only gains exposed ports, as after an upgrade", async () => {
     const backend = await createTestBackend();
     const before = stack("db:1");
     await backend.mutate(deployStack(before));
@@ -88,7 +88,7 @@ describe("restart: true", () => {
     expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
   });
 
-  test("makes the tasks anew when a deploy changes those of the other, over several services, and no more than once", async () => {
+  test("a deploy that replaces the tasks of a dependency restarts direct and indirect dependents with restart: true exactly once", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
     expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
@@ -103,7 +103,7 @@ describe("restart: true", () => {
     expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
   });
 
-  test("makes them anew when the other is updated or restarted by itself, not when only its numbers change", async () => {
+  test("dependents with restart: true are restarted when their dependency is updated or restarted, but not when only its replicas or parallelism change", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
     await backend.mutate(updateService({ ref: "shop_db", patch: { image: "db:2" } }));
@@ -115,7 +115,7 @@ describe("restart: true", () => {
   });
 });
 
-test("a change of depends_on alone is a new version that replaces no task", async () => {
+test("changing only depends_on updates the service without replacing any task", async () => {
   const { backend, client } = await serve();
   backend.model.node("n1");
   const db = service("db", [], { template: template({ settleMs: 0 }) });

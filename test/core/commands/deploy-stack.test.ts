@@ -1,4 +1,5 @@
-// Deploys as pure commands: what changes, what stays, and what the plan says.
+// Tests the pure commands that deploy and remove a stack: the records they change, the records they keep, and the plan
+// they report.
 
 import { createHash } from "node:crypto";
 import * as fc from "fast-check";
@@ -53,8 +54,8 @@ const anyStack: fc.Arbitrary<StackSpec> = fc
     fc.boolean().map((hasNetwork) => stackOf("shop", services, hasNetwork ? [networkOf("shop", "back")] : [])),
   );
 
-describe("deploying a stack", () => {
-  test("a second deploy of the same stack changes nothing, whatever came before", () => {
+describe("stack deploy", () => {
+  test("a second deploy of the same stack changes nothing, regardless of earlier deploys", () => {
     fc.assert(
       fc.property(fc.array(anyStack, { minLength: 1, maxLength: 5 }), (stacks) => {
         const state = begunState();
@@ -84,7 +85,7 @@ describe("deploying a stack", () => {
     );
   });
 
-  test("services that are not named stay, record for record, as they were", () => {
+  test("a deploy does not rewrite the records of services that it reports as unchanged", () => {
     fc.assert(
       fc.property(anyStack, anyStack, (first, second) => {
         const state = begunState();
@@ -100,7 +101,7 @@ describe("deploying a stack", () => {
     );
   });
 
-  test("an update is told in words, without values of the environment", () => {
+  test("the deploy plan describes a service update without showing the values of environment variables", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { env: { KEY: "hidden" } })])));
     const { result } = run(
@@ -114,7 +115,7 @@ describe("deploying a stack", () => {
     expect(JSON.stringify(result)).not.toContain("other");
   });
 
-  test("a change of labels is a new version that replaces no task", () => {
+  test("changing a service's labels creates a new version but replaces no task", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     const { result } = run(
@@ -125,7 +126,7 @@ describe("deploying a stack", () => {
     expect([...state.service.values()][0]).toMatchObject({ version: 2, previousVersion: 1, index: 2 });
   });
 
-  test("a change of replicas alone makes no new version", () => {
+  test("changing only the number of replicas creates no new version", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, scaleService({ ref: "shop_web", replicas: 5 }));
@@ -134,7 +135,7 @@ describe("deploying a stack", () => {
     expect([...state.service.values()][0]).toMatchObject({ version: 1, index: 3, mode: { replicas: 2 } });
   });
 
-  test("ten versions are kept, among them the current, the previous and the last stable one", () => {
+  test("a service keeps ten versions, including the current, the previous and the last stable one", () => {
     const state = begunState();
     for (let at = 1; at <= 15; at++) {
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { image: `web:v${at}` })])));
@@ -146,7 +147,7 @@ describe("deploying a stack", () => {
     expect(kept).toEqual([1, 7, 8, 9, 10, 11, 12, 13, 14, 15]);
   });
 
-  test("services that are no longer in the file are removed, volumes are kept and named", () => {
+  test("a deploy removes services that are no longer in the file, but keeps their volumes and warns about them", () => {
     const state = begunState();
     run(
       state,
@@ -159,7 +160,7 @@ describe("deploying a stack", () => {
   });
 });
 
-describe("what a deploy refuses", () => {
+describe("deploy validation", () => {
   const cases: readonly {
     readonly what: string;
     readonly service: ServiceSpec;
@@ -216,14 +217,14 @@ describe("what a deploy refuses", () => {
     },
   ];
   for (const { what, service, code, says } of cases) {
-    test(`${what} is refused by name`, () => {
+    test(`a deploy with ${what} is rejected with a specific error`, () => {
       const error = refusal(() => deployStack(stackOf("shop", [service]))(begunState(), commandContext(1)));
       expect(error.code).toBe(code);
       expect(error.message).toContain(says);
     });
   }
 
-  test("every fault is reported at once", () => {
+  test("a deploy reports all validation errors at once", () => {
     const faulty = stackOf("shop", [
       serviceOf("shop", "web", { replicas: -1 }),
       serviceOf("shop", "api", { mode: { kind: "global-job" } }),
@@ -234,7 +235,7 @@ describe("what a deploy refuses", () => {
     expect(error.details.map((detail) => detail.where)).toEqual(["services.shop_api", "shop_web", "shop_api"]);
   });
 
-  test("a mounted volume and an attached network must be in the stack", () => {
+  test("a deploy is rejected if a service uses a volume or network that the stack does not define", () => {
     const web = serviceOf("shop", "web", {
       volume: "shop_data",
       template: { networks: [{ network: "shop_back", aliases: [] }] },
@@ -252,7 +253,7 @@ describe("what a deploy refuses", () => {
     ]);
   });
 
-  test("a name that another stack has is taken", () => {
+  test("a deploy is rejected if a volume name already belongs to another stack", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "data" })])));
     const error = refusal(() =>
@@ -264,7 +265,7 @@ describe("what a deploy refuses", () => {
     });
   });
 
-  test("a port of a service on every node can be nobody else's", () => {
+  test("a port published by a global service cannot be published by another service", () => {
     const api = serviceOf("shop", "api", { mode: { kind: "global" }, template: { ports: [port(80, 7_000)] } });
     const web = serviceOf("shop", "web", { template: { ports: [port(80, 7_000)] } });
     const error = refusal(() => deployStack(stackOf("shop", [api, web]))(begunState(), commandContext(1)));
@@ -272,7 +273,7 @@ describe("what a deploy refuses", () => {
     expect(error.message).toContain("port 7000/tcp is also published by shop_api");
   });
 
-  test("a service's mode cannot change in place", () => {
+  test("a deploy cannot change the mode of an existing service", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     const error = refusal(() =>
@@ -285,8 +286,8 @@ describe("what a deploy refuses", () => {
   });
 });
 
-describe("removing a stack", () => {
-  test("services and networks go, volumes stay unless asked for", () => {
+describe("stack removal", () => {
+  test("removing a stack removes its services and networks, and its volumes only on request", () => {
     const state = begunState();
     run(
       state,
@@ -300,7 +301,7 @@ describe("removing a stack", () => {
     expect(state.volume.size).toBe(0);
   });
 
-  test("a stack that is not there is not found", () => {
+  test("removing an unknown stack fails with not_found", () => {
     expect(refusal(() => removeStack({ name: "shop", volumes: true })(begunState(), commandContext(1))).code).toBe(
       "not_found",
     );
@@ -325,21 +326,21 @@ describe("configs", () => {
     return { ...stackOf("shop", [web]), configs };
   };
 
-  test("are kept once, and a deploy of the same contents writes nothing", () => {
+  test("configs are stored once, and a deploy with the same contents writes nothing", () => {
     const state = begunState();
     run(state, deployStack(mounting(contents("a"), contents("b"))));
     expect([...state.configFile.keys()].sort()).toEqual([contents("a").id, contents("b").id].sort());
     expect(run(state, deployStack(mounting(contents("a"), contents("b")))).changes).toEqual([]);
   });
 
-  test("changed are told by name, and replace the tasks", () => {
+  test("a changed config is named in the deploy plan and replaces the tasks", () => {
     const state = begunState();
     run(state, deployStack(mounting(contents("a"), contents("b"))));
     const [step] = run(state, deployStack(mounting(contents("a"), contents("c")))).result.steps;
     expect(step).toMatchObject({ kind: "update", description: "config c1 changed", replacesTasks: true });
   });
 
-  test("are dropped by the plan once no kept version mounts them, and not before", () => {
+  test("a config is deleted only when no retained service version mounts it", () => {
     const state = begunState();
     run(state, deployStack(mounting(contents("a"))));
     run(state, deployStack(mounting(contents("b"))));
@@ -353,7 +354,7 @@ describe("configs", () => {
     expect(planned()).not.toContain(contents("v11").id);
   });
 
-  test("that are damaged, too large, not there or of no use are refused together", () => {
+  test("corrupt, oversized, missing and unused configs are all reported in one error", () => {
     const large = contents("x".repeat(MAX_CONFIG_BYTES + 1));
     const spec = mounting({ ...contents("a"), id: contents("b").id }, large, contents("c"));
     const missing = mounting(contents("d"));
@@ -377,7 +378,7 @@ test.each([
   [{ networkMode: "host" }, { ports: [{ target: 1, published: { from: 1, to: 1 }, protocol: "tcp", mode: "host" }] }],
   [{ networkMode: "none" }, { networks: [{ network: "shop_back", aliases: [] }] }],
   [{ networkMode: "none" }, { probe: { kind: "tcp", port: 1 } }],
-] as const)("network mode %j does not go with %j", (container, more) => {
+] as const)("network mode %j cannot be combined with %j", (container, more) => {
   const plain = template({ image: "web:v1" });
   const { probe, ...rest } = { probe: plain.health.probe, ...more };
   const changed = { container: { ...plain.container, ...container }, health: { ...plain.health, probe }, ...rest };

@@ -1,4 +1,5 @@
-// Volumes that stand for folders beside a Compose file: what the stack remembers of them from one deploy to the next.
+// Tests folder volumes, which replace folders next to a Compose file, and the state that the stack keeps about them
+// between deploys.
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
@@ -16,7 +17,7 @@ function deploy(state: MutableState, spec: StackSpec) {
   return outcome.result.steps.map(({ kind, subject }) => `${kind} ${subject.name}`);
 }
 
-/** One service `web` that mounts one volume, which stands for `./data` unless it is declared. */
+/** Returns a stack whose service `web` mounts one volume. By default the volume replaces the folder `./data`. */
 function stack(volume: string, changes: Partial<VolumeSpec> = { folder: { path: "./data" } }): StackSpec {
   const spec = stackOf("shop", [serviceOf("shop", "web", { volume })]);
   return { ...spec, volumes: [{ ...volumeOf("shop", volume), ...changes }] };
@@ -28,7 +29,7 @@ function mounted(state: MutableState): readonly string[] {
   );
 }
 
-test("the volume of a folder is the one from the first deploy, whatever name a later one would give it", () => {
+test("a folder keeps the volume from its first deploy, even if a later deploy uses another volume name", () => {
   const state = begunState();
   expect(deploy(state, stack("shop_data"))).toEqual(["create shop_data", "create shop_web"]);
   expect(deploy(state, stack("shop_data"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
@@ -36,7 +37,7 @@ test("the volume of a folder is the one from the first deploy, whatever name a l
   expect(mounted(state)).toEqual(["shop_data"]);
 });
 
-test("a folder gets no volume that the stack declared once, and whose data is kept", () => {
+test("a folder does not reuse a formerly declared volume whose data is still kept", () => {
   const state = begunState();
   deploy(state, stack("shop_data", {}));
   deploy(state, stack("shop_data"));
@@ -45,7 +46,7 @@ test("a folder gets no volume that the stack declared once, and whose data is ke
   expect(folder).toMatch(/^shop_data-[0-9a-f]{8}$/);
 });
 
-test("a declared volume does not take over the data of a folder", () => {
+test("a declared volume cannot take over the data of a folder volume", () => {
   const state = begunState();
   deploy(state, stack("shop_data"));
   expect(() => deploy(state, stack("shop_data", {}))).toThrow(
@@ -53,14 +54,14 @@ test("a declared volume does not take over the data of a folder", () => {
   );
 });
 
-test("a stack that is removed with its volumes begins anew", () => {
+test("after a stack is removed with its volumes, a declared volume can use the name of a former folder volume", () => {
   const state = begunState();
   deploy(state, stack("shop_data"));
   applyChanges(state, removeStack({ name: "shop", volumes: true })(state, commandContext(2_000)).changes);
   expect(deploy(state, stack("shop_data", {}))).toEqual(["create shop_data", "create shop_web"]);
 });
 
-test("the files that a folder's volume begins with are those of the first deploy, and are kept as long as the volume", () => {
+test("a folder volume keeps the initial files of its first deploy when a later deploy brings other files", () => {
   const state = begunState();
   const withFile = (text: string): StackSpec => {
     const data = Buffer.from(encodeFolder([{ kind: "file", path: "a", mode: 0o644, data: btoa(text) }]));
@@ -75,7 +76,7 @@ test("the files that a folder's volume begins with are those of the first deploy
   expect([...state.volume.values()].map(({ folder }) => folder?.parts)).toEqual([[first]]);
 });
 
-test("files that leave their folder, or did not come along, are refused", () => {
+test("a deploy is rejected if the files of a folder volume are missing or have paths outside the folder", () => {
   const data = Buffer.from(JSON.stringify([{ kind: "file", path: "../a", mode: 0o644, data: "" }]));
   const id = createHash("sha256").update(data).digest("hex");
   const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });
@@ -85,7 +86,7 @@ test("files that leave their folder, or did not come along, are refused", () => 
   expect(() => deploy(begunState(), spec)).toThrow("not all of its files came with the stack");
 });
 
-test("a declared volume whose device a node has goes on as it is, where it would now stand for the user's folder", () => {
+test("an existing volume that binds a device on a node stays unchanged when a later deploy describes it as a folder volume", () => {
   const state = begunState();
   const driverOpts = { type: "none", o: "bind", device: "/home/ann/shop/data" };
   deploy(state, stack("shop_data", { driverOpts }));

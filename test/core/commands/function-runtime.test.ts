@@ -1,4 +1,4 @@
-// Functions while a cluster is upgraded: which nodes get them, and when a new runtime replaces their tasks.
+// Tests functions during a cluster upgrade: which nodes run them, and when a new runtime replaces their tasks.
 
 import { expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -16,7 +16,7 @@ function cluster(protocolOfSecond = 4) {
   const [n1, n2] = [world.node("n1"), world.node("n2")];
   world.hasOldAgent(n1, 4);
   world.hasOldAgent(n2, protocolOfSecond);
-  /** Returns the events that follow from the report. */
+  /** Reports the function runtime of a node and returns the resulting events. */
   const report = (id: NodeId, functionRuntime: string): readonly string[] => {
     const status = world.state.nodeStatus.get(id);
     if (status !== undefined)
@@ -40,12 +40,12 @@ function cluster(protocolOfSecond = 4) {
   return { world, n1, n2, report, tasks };
 }
 
-test("an agent that does not know functions gets none of their tasks", () => {
+test("an agent that does not support functions gets no function tasks", () => {
   const { n1, tasks } = cluster(3);
   expect(tasks().map(({ nodeId }) => nodeId)).toEqual([n1, n1]);
 });
 
-test("functions, and no other services, are replaced once when the last node has the new runtime", () => {
+test("only functions are restarted, exactly once, when the last node has the new function runtime", () => {
   const { world, n1, n2, report, tasks } = cluster();
   const before = tasks().map(({ id }) => id);
   expect(report(n1, "new")).toEqual([]);
@@ -59,13 +59,13 @@ test("the image of a function cannot be changed", () => {
   expect(() => update(cluster().world.state, commandContext(2_000))).toThrow("it is a function");
 });
 
-test("a lost node does not delay the new runtime", () => {
+test("a lost node does not delay the switch to a new function runtime", () => {
   const { world, n1, n2, report } = cluster();
   world.lose(n2);
   expect(report(n1, "new")).toEqual(["service.restarted shop_api"]);
 });
 
-test("a new runtime does not continue a paused update", () => {
+test("a new function runtime does not resume a paused update", () => {
   const { world, n1, n2, report } = cluster();
   world.missing.add(FUNCTION_IMAGE);
   for (const id of [n1, n2]) report(id, "broken");

@@ -1,4 +1,4 @@
-// Routes and certificates as commands see them: what no stack may claim, what certificates are good for, and what maintenance needs.
+// Tests the commands for ingress: validation of routes, conflicts between services, certificates and maintenance mode.
 
 import { describe, expect, test } from "vitest";
 import {
@@ -32,7 +32,7 @@ function spec(name: string, ingress: readonly Partial<IngressSpec>[], more: Part
 const told = (faults: readonly { readonly message: string }[]): readonly string[] =>
   faults.map(({ message }) => message);
 
-describe("routes", () => {
+describe("ingress routes", () => {
   test.each([
     [{ host: `${"a".repeat(500)}.com` }, "has 504 characters"],
     [{ host: "2001:db8::1" }, "is an IPv6 address"],
@@ -48,11 +48,11 @@ describe("routes", () => {
     [{ protocol: "tcp", tls: "off", maxBodyBytes: 1 }, "not possible with max_body"],
     [{ tunnelTimeoutMs: 2_592_000_000 }, "tunnel_timeout: 2592000000 is not from 10 to 2073600000"],
     [{ rateLimit: { requests: 0, perMs: 1_000 } }, "rate_limit.requests: 0"],
-  ] as const)("%o are refused in words", (route, fault) => {
+  ] as const)("the ingress route %o is rejected with a clear message", (route, fault) => {
     expect(told(ingressFaults(spec("web", [route]))).join()).toContain(fault);
   });
 
-  test("a host and path belong to one service, in the stack and beside it", () => {
+  test("two services cannot route the same host and path, whether or not they are in the same stack", () => {
     const [web, api] = [spec("shop_web", [{}]), spec("shop_api", [{}, { path: "/api" }])];
     expect(told(ingressClashes([web, api], [], false))).toEqual([
       "ingress a.example.com/: shop_web already has this route",
@@ -63,7 +63,7 @@ describe("routes", () => {
     expect(ingressClashes([spec("shop_api", [{ path: "/api" }])], [web], false)).toEqual([]);
   });
 
-  test("a host that is led by SNI has no other's paths under it", () => {
+  test("a host that is routed by SNI cannot also have path routes of another service", () => {
     const tcp = spec("shop_db", [{ protocol: "tcp", tls: "off" }]);
     expect(ingressFaults(tcp)).toEqual([]);
     const message = "ingress a.example.com/api: shop_db already gets all connections to a.example.com (protocol tcp)";
@@ -72,7 +72,7 @@ describe("routes", () => {
     expect(ingressClashes([spec("shop_api", [{ host: "b.example.com", path: "/api" }])], [tcp], false)).toEqual([]);
   });
 
-  test("a wildcard wants a proof by DNS, or a certificate that needs none", () => {
+  test("a wildcard host needs the ACME challenge dns-01 or an internal certificate", () => {
     expect(told(ingressClashes([spec("web", [{ host: "*.example.org" }])], [], false)).join()).toContain(
       "needs the ACME challenge dns-01",
     );
@@ -80,7 +80,7 @@ describe("routes", () => {
     expect(ingressClashes([spec("web", [{ host: "*.example.org", tls: "internal" }])], [], false)).toEqual([]);
   });
 
-  test("ports 80 and 443 of every node are the ingress's once there is a route, whoever came first", () => {
+  test("an ingress route conflicts with a service that publishes port 443, whichever was deployed first", () => {
     const web = spec("shop_web", [{}]);
     const template = web.template;
     const taker = {
@@ -99,7 +99,7 @@ describe("routes", () => {
     expect(ingressClashes([without], [], false)).toEqual([]);
   });
 
-  test("a plan names the routes that come, change and go, and says when the proxies reload", () => {
+  test("the deploy plan lists added, changed and removed ingress routes and says when the proxies reload", () => {
     const before = spec("web", [{}, { host: "b.example.com" }]);
     const plain = joinDifferences(describeSpecChange(before, spec("web", [{}, { host: "c.example.com" }])));
     expect(plain).toBe("ingress -b.example.com/ +c.example.com/");
@@ -126,7 +126,7 @@ describe("certificates", () => {
     return state;
   }
 
-  test("routes may name one that is there and good for their host", () => {
+  test("a route can only use a certificate that exists and covers its host", () => {
     const state = stateWith([]);
     const faults = (host: string, certificate: string) =>
       told(certificateFaults([spec("web", [{ host, tls: { certificate } }])], state)).join();
@@ -138,7 +138,7 @@ describe("certificates", () => {
     expect(faults("a.example.com", "mini")).toContain("did you mean mine?");
   });
 
-  test("one that a route names can be replaced by one as good, and not removed", () => {
+  test("a certificate that a route uses cannot be removed, or replaced by one that does not cover the host", () => {
     const state = stateWith([{ tls: { certificate: "mine" } }]);
     applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
     expect(() => putCertificate("mine", { ...sealed, hosts: ["c.example.com"] })(state, CONTEXT)).toThrow(
@@ -150,7 +150,7 @@ describe("certificates", () => {
     expect(() => putCertificate("no name", sealed)(state, CONTEXT)).toThrow("is not a valid name");
   });
 
-  test("maintenance is for services with routes, is kept by the next deploy, and asking twice is once", () => {
+  test("maintenance mode can be turned on and off, is idempotent, and requires an ingress route", () => {
     const state = stateWith([{}]);
     const outcome = setMaintenance({ ref: "shop_web", isOn: true })(state, CONTEXT);
     applyChanges(state, outcome.changes);

@@ -1,4 +1,5 @@
-// What becomes of a volume's data when its node is removed, when the host joins again, and when a user gives the data up.
+// Tests what happens to a volume's data when its node is removed, when the host rejoins, and when a user runs `davit
+// volume forget`.
 
 import { describe, expect, test } from "vitest";
 import { awaitedVolumes, dataOnlyOn, formerNode, returnData } from "../../../src/core/commands/node-data.ts";
@@ -8,8 +9,8 @@ import { Shop } from "./shop-with-data.ts";
 
 const ADDRESS = { host: "10.0.0.99", port: 22 };
 
-describe("a node with the data of a volume is removed", () => {
-  test("its service waits, names the volume, and never starts empty elsewhere", () => {
+describe("removal of a node that has volume data", () => {
+  test("when the node with a volume's data is removed, the service waits, names the volume, and does not start empty elsewhere", () => {
     const shop = new Shop();
     expect(dataOnlyOn(shop.world.state, shop.home).map(({ name }) => name)).toEqual(["data"]);
     expect(shop.remove(shop.home)).toEqual(["data"]);
@@ -19,7 +20,7 @@ describe("a node with the data of a volume is removed", () => {
     expect(shop.world.state.removedNode.get(shop.home)).toMatchObject({ name: shop.home, cleanup: {} });
   });
 
-  test("a volume whose data was deleted, or that nothing has written to yet, is made anew elsewhere", () => {
+  test("a volume whose data was deleted or never written is recreated on another node when its node is removed", () => {
     const deleted = new Shop();
     expect(deleted.remove(deleted.home, ["data"])).toEqual([]);
     expect(deleted.place).toBe(deleted.other);
@@ -29,14 +30,14 @@ describe("a node with the data of a volume is removed", () => {
     expect(unused.place).toBe(unused.other);
   });
 
-  test("a service on every node goes on with the volumes of the other nodes", () => {
+  test("a global service continues with its volumes on the other nodes when one node is removed", () => {
     const shop = new Shop({ kind: "global" });
     expect(shop.remove(shop.home)).toEqual([]);
     expect(shop.pin?.nodeIds).toEqual([shop.other]);
   });
 });
 
-describe("a removed host joins again", () => {
+describe("rejoin of a removed host", () => {
   const joinedAgain = (shop: Shop, hasVolume: boolean, formerId?: string): readonly string[] => {
     const { state } = shop.world;
     const former = formerId === undefined ? {} : { formerId };
@@ -50,7 +51,7 @@ describe("a removed host joins again", () => {
     return found;
   };
 
-  test("its service goes on with the data, though the host has another name and address", () => {
+  test("a service resumes with its data when the removed host rejoins, even under another name and address", () => {
     const shop = new Shop();
     shop.remove(shop.home);
     expect(joinedAgain(shop, true)).toEqual(["data"]);
@@ -59,7 +60,7 @@ describe("a removed host joins again", () => {
     expect(shop.world.state.removedNode.size).toBe(0);
   });
 
-  test("without the data its service still waits, and says that the host no longer has it", () => {
+  test("when a removed host rejoins without the volume's data, the service keeps waiting and says why", () => {
     const shop = new Shop();
     shop.remove(shop.home);
     expect(joinedAgain(shop, false)).toEqual([]);
@@ -70,7 +71,7 @@ describe("a removed host joins again", () => {
     expect([shop.other, "back"]).toContain(shop.place);
   });
 
-  test("of machines with one host key only the one at the known address, or with davit's files, is taken for it", () => {
+  test("among hosts that share a host key, only one with the known address or the former node ID is recognised as the removed node", () => {
     const shop = new Shop();
     const { state } = shop.world;
     shop.remove(shop.home);
@@ -84,8 +85,8 @@ describe("a removed host joins again", () => {
   });
 });
 
-describe("a user gives up the data of a volume", () => {
-  test("its service starts empty elsewhere, and the old copy is used again only when its node is named", () => {
+describe("volume forget", () => {
+  test("after volume forget the service starts empty elsewhere, and the stale data is reused only when the user names its node", () => {
     const shop = new Shop();
     shop.world.lose(shop.home);
     shop.world.run(2_000);
@@ -102,7 +103,7 @@ describe("a user gives up the data of a volume", () => {
     expect(shop.place).toBe(shop.home);
   });
 
-  test("is refused while a task uses it there", () => {
+  test("volume forget is rejected while a task uses the data", () => {
     const shop = new Shop();
     expect(() => shop.forget()).toThrow(
       expect.objectContaining({

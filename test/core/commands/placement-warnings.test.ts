@@ -1,4 +1,4 @@
-// What is said, not refused, when a deploy asks for what no node has.
+// Tests the warnings of a deploy whose placement requirements no node meets. Such a deploy is still accepted.
 
 import { describe, expect, test } from "vitest";
 import { placementWarnings } from "../../../src/core/commands/placement-warnings.ts";
@@ -24,7 +24,7 @@ function one(attribute: string, value: string, operator: Constraint["operator"] 
   return { constraints: [{ attribute, operator, value }] };
 }
 
-describe("a deploy warns", () => {
+describe("placement warnings", () => {
   test.each([
     [
       "of a label that no node has, with the nearest",
@@ -48,24 +48,24 @@ describe("a deploy warns", () => {
       "no node has label zon, so nothing is spread over it; did you mean label zone?",
     ],
     ["of a platform", { platforms: ["linux/arm64"] }, "no node can run linux/arm64"],
-  ] as const)("%s in words that help", (_, placement, sentence) => {
+  ] as const)("a deploy warns %s", (_, placement, sentence) => {
     expect(said(placement)).toEqual([`shop_web: ${sentence}`]);
   });
 
-  test("of a named resource, with the way to say that a node has it", () => {
+  test("a deploy warns of a generic resource that no node has, and shows the command that adds it", () => {
     expect(said({}, { generic: { gpu: 2 } })).toEqual([
       "shop_web: no node has 2 gpu: davit node update NODE --generic gpu=2",
     ]);
   });
 
-  test("of nothing that some node has, nor before there are nodes", () => {
+  test("a deploy gives no placement warning if some node matches or if the cluster has no nodes yet", () => {
     expect(said(one("node.labels.disk", "ssd"))).toEqual([]);
     expect(said(one("node.labels.disk", "hdd", "!="))).toEqual([]);
     const nowhere = serviceOf("shop", "web", { template: placing(one("node.labels.gpu", "1")) });
     expect(placementWarnings(new WorldModel().state, [nowhere])).toEqual([]);
   });
 
-  test("in a dry run and in the deploy itself", async () => {
+  test("placement warnings appear both in a dry run and in the real deploy", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     const stack = stackOf("shop", [serviceOf("shop", "web", { template: placing(one("node.labels.gpu", "1")) })]);

@@ -1,4 +1,5 @@
-// Which port a service is published on: one for the cluster, kept over deploys, refused in words when somebody has it.
+// Tests the allocation of published ports. A port is unique in the cluster, is kept across deploys, and is rejected
+// with a clear message if it is in use.
 
 import { describe, expect, test } from "vitest";
 import { publishedPorts } from "../../../src/core/commands/published-ports.ts";
@@ -30,7 +31,7 @@ function published(state: MutableState, name: string): readonly number[] {
 }
 
 describe("published ports", () => {
-  test("of ranges are the first ones that are free, are told, and are kept by the next deploy", () => {
+  test("a service gets the first free port of its range, the plan reports it, and later deploys keep it", () => {
     const state = begunState();
     deploy(state, "one", { web: [port(8_000, 8_002)] });
     const outcome = deploy(state, "two", { web: [port(8_000, 8_002)], api: [port(8_001)] });
@@ -43,7 +44,7 @@ describe("published ports", () => {
     expect(published(state, "two_web")).toEqual([8_002]);
   });
 
-  test("that another service has are refused with its name, and nothing changes", () => {
+  test("a port that another service publishes is rejected with that service's name, and nothing changes", () => {
     const state = begunState();
     deploy(state, "one", { web: [port(443)] });
     const before = state.service.size;
@@ -59,14 +60,14 @@ describe("published ports", () => {
     expect(state.service.size).toBe(before + 2);
   });
 
-  test("go from service to service of a stack in one deploy", () => {
+  test("one deploy can move a published port from one service of a stack to another", () => {
     const state = begunState();
     deploy(state, "shop", { old: [port(80)], new: [] });
     deploy(state, "shop", { old: [], new: [port(80)] });
     expect([published(state, "shop_old"), published(state, "shop_new")]).toEqual([[], [80]]);
   });
 
-  test("share a number with another protocol, or another address of the host", () => {
+  test("the same port number can be published for another protocol or another host address", () => {
     const state = begunState();
     deploy(state, "one", { web: [port(53), port(53, 53, { protocol: "udp" })] });
     deploy(state, "two", { a: [port(5_432, 5_432, { hostIp: "127.0.0.1" })] });
@@ -75,7 +76,7 @@ describe("published ports", () => {
     expect(publishedPorts(state, "five", []).size).toBe(0);
   });
 
-  test("of the host's own mode are not among them, and a version that is gone back to has its own single ports", () => {
+  test("host-mode ports are not published cluster-wide, and a rollback publishes the single ports of the restored version", () => {
     const state = begunState();
     deploy(state, "one", { web: [port(80, 80, { mode: "host" }), port(81)] });
     expect(published(state, "one_web")).toEqual([81]);
@@ -84,7 +85,7 @@ describe("published ports", () => {
     ]);
   });
 
-  test("that anything on any host listens on are refused with host and process, and ranges pass over them", () => {
+  test("a port in use on any host is rejected with the node and process named, and port ranges skip it", () => {
     const state = begunState();
     listens(state, "n1", { protocol: "tcp", port: 22, process: "sshd (pid 4)" });
     listens(state, "n2", { protocol: "tcp", port: 5_432, address: "127.0.0.1" }, { protocol: "tcp", port: 22 });
@@ -112,7 +113,7 @@ describe("published ports", () => {
     expect(published(state, "one_web")).toEqual([22, 5_432, 23]);
   });
 
-  test("that a service has are kept, whatever listens since; what listens inside the pool is davit's own", () => {
+  test("a service keeps its published port when a process later listens on it, and listeners inside davit's address pool are ignored", () => {
     const state = begunState();
     deploy(state, "one", { web: [port(80)] });
     listens(state, "n1", { protocol: "tcp", port: 80 }, { protocol: "udp", port: 53, address: "10.210.1.1" });
@@ -121,7 +122,7 @@ describe("published ports", () => {
     expect(() => deploy(state, "two", { web: [port(80)] })).toThrow("published by one_web");
   });
 
-  test("do not count what a node listened on that was confirmed dead", () => {
+  test("listeners on a node that was confirmed dead do not block a published port", () => {
     const state = begunState();
     listens(state, "n1", { protocol: "tcp", port: 80 });
     const node = state.node.get(asId("n1"));
@@ -130,7 +131,7 @@ describe("published ports", () => {
     expect(published(state, "one_web")).toEqual([80]);
   });
 
-  test("of mode host in the same stack are nobody else's", () => {
+  test("a host-mode port cannot also be published by another service of the same stack", () => {
     const state = begunState();
     expect(() => deploy(state, "one", { a: [port(80, 80, { mode: "host" })], b: [port(80)] })).toThrow(
       "port 80/tcp is also published by one_a",

@@ -1,4 +1,5 @@
-// Commands on services, nodes, volumes, tokens and registries: what they change, what they refuse, and how records are found.
+// Tests the commands on services, nodes, volumes, tokens and registries: their changes, their validation, and the
+// lookup of records.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -27,18 +28,18 @@ function withCode(code: string): Error {
   return expect.objectContaining({ code }) as Error;
 }
 
-describe("finding records", () => {
+describe("record lookup", () => {
   const records = [
     { id: "abcd1", name: "web" },
     { id: "abcd2", name: "api" },
     { id: "efgh1", name: "abcd1" },
   ];
-  test("a whole id wins, then a name, then the beginning of an id", () => {
+  test("a record is looked up by full ID first, then by name, then by ID prefix", () => {
     expect(resolveRef("service", records, "abcd2").name).toBe("api");
     expect(resolveRef("service", records, "web").id).toBe("abcd1");
     expect(resolveRef("service", records, "efgh").id).toBe("efgh1");
   });
-  test("a name from a Compose file, and a mistyped one, bring up the full name", () => {
+  test("looking up a short Compose name or a mistyped name suggests the full name", () => {
     const stacks = [
       { id: "1", name: "shop_db" },
       { id: "2", name: "shop_night" },
@@ -47,11 +48,11 @@ describe("finding records", () => {
     expect(() => resolveRef("job", stacks, "shop_nigth")).toThrow("did you mean shop_night?");
     expect(() => resolveRef("job", stacks, "nosuch")).toThrow(/^there is no job 'nosuch'$/);
   });
-  test("three characters are no beginning, and a beginning of two is ambiguous", () => {
+  test("an ID prefix of three characters is too short, and a prefix that matches two records is ambiguous", () => {
     expect(() => resolveRef("service", records, "efg")).toThrow(withCode("not_found"));
     expect(() => resolveRef("service", records, "abcd")).toThrow(withCode("ambiguous"));
   });
-  test("of the tasks of one slot the one that is to run is meant by the name", () => {
+  test("a task name resolves to the task of that slot whose desired state is running", () => {
     const model = new WorldModel();
     model.node("n1");
     run(model.state, deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })])));
@@ -63,8 +64,8 @@ describe("finding records", () => {
   });
 });
 
-describe("the index of a record", () => {
-  test("grows by one with each change, is guarded, and stays when nothing changes", () => {
+describe("record index", () => {
+  test("a record's index grows by one with each change, is a precondition of the write, and stays the same when nothing changes", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 10 }), (counts) => {
         const state = begunState();
@@ -81,7 +82,7 @@ describe("the index of a record", () => {
       }),
     );
   });
-  test("a stale one is out of sequence in every command that takes it", () => {
+  test("every command that accepts ifMatch fails with out_of_sequence for a stale index", () => {
     const model = new WorldModel();
     model.node("n1");
     run(model.state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
@@ -97,7 +98,7 @@ describe("the index of a record", () => {
 });
 
 describe("services", () => {
-  test("a rollback of a rollback goes forward again", () => {
+  test("a second rollback returns the service to the newer version", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
@@ -109,7 +110,7 @@ describe("services", () => {
     });
     expect(() => run(state, rollbackService({ ref: "shop_web", to: 2 }))).toThrow(withCode("conflict"));
   });
-  test("a rollback by a user or a restart is not taken for the automatic one before it", () => {
+  test("a manual rollback or a restart clears the mark of an earlier automatic rollback", () => {
     for (const command of [rollbackService({ ref: "shop_web", to: 1 }), restartService({ ref: "shop_web" })]) {
       const state = begunState();
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
@@ -120,7 +121,7 @@ describe("services", () => {
       expect(run(state, command).result).not.toHaveProperty("isAutoRollback");
     }
   });
-  test("a change after a rollback gets a number that was never used", () => {
+  test("an update after a rollback gets a version number that was never used", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
@@ -131,13 +132,13 @@ describe("services", () => {
       isRollback: false,
     });
   });
-  test("a global service has no number of replicas", () => {
+  test("the number of replicas cannot be set on a global service", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "api", { mode: { kind: "global" } })])));
     expect(() => run(state, scaleService({ ref: "shop_api", replicas: 2 }))).toThrow(withCode("conflict"));
     expect(() => run(state, updateService({ ref: "shop_api", patch: { replicas: 2 } }))).toThrow(withCode("conflict"));
   });
-  test("an update that would make an impossible service is refused", () => {
+  test("an update that would make a service invalid is rejected", () => {
     const state = begunState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(() => run(state, updateService({ ref: "shop_web", patch: { update: { maxFailureRatio: 2 } } }))).toThrow(
@@ -147,7 +148,7 @@ describe("services", () => {
 });
 
 describe("nodes and volumes", () => {
-  test("names and addresses of nodes are unique, labels are checked", () => {
+  test("a node update rejects duplicate names and addresses, and invalid names and labels", () => {
     const model = new WorldModel();
     model.node("n1");
     model.node("n2");
@@ -164,7 +165,7 @@ describe("nodes and volumes", () => {
       withCode("invalid_input"),
     );
   });
-  test("a removed node takes its status along, and pins of volumes that it has no data of", () => {
+  test("removing a node also deletes its status and the pins of volumes that have no data on it", () => {
     const model = new WorldModel();
     const id = model.node("n1");
     model.volume("data");
@@ -172,7 +173,7 @@ describe("nodes and volumes", () => {
     run(model.state, removeNode(id));
     expect([model.state.node.size, model.state.nodeStatus.size, model.state.volumePin.size]).toEqual([0, 0, 0]);
   });
-  test("a volume goes once no service mounts it and no task has it", () => {
+  test("a volume can be removed only when no service mounts it and no task uses it", () => {
     const model = new WorldModel();
     model.node("n1");
     run(model.state, deployStack(stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "data" })])));
@@ -187,7 +188,7 @@ describe("nodes and volumes", () => {
 });
 
 describe("tokens and registries", () => {
-  test("tokens expire within ten years, have one name each, and ended ones are forgotten after a month", () => {
+  test("tokens have unique names and a limited lifetime, and an expired token is deleted after a month", () => {
     const state = begunState();
     run(state, createToken({ name: "ci", role: "viewer", expiresInSeconds: 60 }));
     expect(() => run(state, createToken({ name: "ci", role: "viewer" }))).toThrow(withCode("already_exists"));
@@ -203,7 +204,7 @@ describe("tokens and registries", () => {
     expect(run(state, revokeToken("ci"), afterMonthMs).result.revokedAtMs).toBe(afterMonthMs);
     expect(run(state, revokeToken("ci"), afterMonthMs).changes).toEqual([]);
   });
-  test("registry hosts are kept as image names have them", () => {
+  test("registry hosts are normalised to the form used in image names", () => {
     expect(["https://index.docker.io/v1/", "Docker.io", "10.0.0.1:5000", "ghcr.io/owner"].map(registryHost)).toEqual([
       "docker.io",
       "docker.io",
@@ -214,8 +215,8 @@ describe("tokens and registries", () => {
   });
 });
 
-describe("the audit trail", () => {
-  test("has one entry for a command that changes something, and none for one that does not", () => {
+describe("audit trail", () => {
+  test("the audit trail gets one entry for a command that changes something, and none for a command that does not", () => {
     const state = begunState();
     const command = withAudit("ann", "stack.deploy", deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(run(state, command).audit).toEqual([
@@ -231,8 +232,8 @@ describe("the audit trail", () => {
   });
 });
 
-describe("sameness of plain values", () => {
-  test("does not depend on the order of keys, and a key without a value is absent", () => {
+describe("deep equality", () => {
+  test("deep equality ignores the order of keys and treats an undefined value as an absent key", () => {
     expect(isSame({ a: 1, b: [{ c: undefined }] }, { b: [{}], a: 1 })).toBe(true);
     expect([isSame([1, 2], [2, 1]), isSame({ a: null }, {}), isSame([], {}), isSame(0, false)]).toEqual([
       false,

@@ -1,4 +1,5 @@
-// Each replica has a volume of its own, and keeps it: over updates, drains, lost nodes, and when it is scaled away and comes back.
+// Tests per-replica volumes. Each replica keeps its own volume across updates, drains, lost nodes, and scaling down and
+// up again.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -36,14 +37,14 @@ class Shop {
     this.world.run(1_000);
   }
 
-  /** Where each replica's volume has its data, by its name. */
+  /** The node that has the data of each per-replica volume, by volume name. */
   get homes(): Readonly<Record<string, string>> {
     const { volume, volumePin } = this.world.state;
     const own = [...volume.values()].filter(({ replica }) => replica !== undefined);
     return Object.fromEntries(own.map(({ id, name }) => [name, volumePin.get(id)?.nodeIds.join() ?? ""]).sort());
   }
 
-  /** "volume node" of each task that runs, by slot. */
+  /** The string "volume node" for each running task, sorted by slot. */
   get running(): readonly string[] {
     const [service] = this.world.state.service.values();
     const tasks = this.world.running(service?.id ?? "").filter(({ desired }) => desired === "running");
@@ -59,8 +60,8 @@ function stack(replicas: number, image?: string): StackSpec {
   return stackOf("shop", [db(replicas, image)]);
 }
 
-describe("a service with a volume for each replica", () => {
-  test("has one on each node, which its tasks return to after an update; agents see an ordinary volume", () => {
+describe("per-replica volumes", () => {
+  test("per-replica volumes are spread over the nodes, tasks return to them after an update, and agents see ordinary volumes", () => {
     const shop = new Shop(3);
     expect(shop.run(deployStack(stack(3))).warnings).toEqual([]);
     const { homes } = shop;
@@ -79,7 +80,7 @@ describe("a service with a volume for each replica", () => {
     expect(work.volumes).toMatchObject([{ name: "shop_data.2", mustExist: true }]);
   });
 
-  test("waits with one replica for a lost node, while the others go on", () => {
+  test("when the node of one per-replica volume is lost, its replica waits while the others keep running", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(2)));
     const home = shop.homes["shop_data.1"] ?? "";
@@ -90,7 +91,7 @@ describe("a service with a volume for each replica", () => {
     expect(waiting).toBe(`volume shop_data.1: its data is on ${home}, which is down`);
   });
 
-  test("keeps the data when it is scaled down, finds it again, and loses it only by name", () => {
+  test("per-replica volumes keep their data after a scale-down, are reused after a scale-up, and are deleted only explicitly", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(3)));
     const { homes } = shop;
@@ -110,7 +111,7 @@ describe("a service with a volume for each replica", () => {
     expect(shop.world.state.volume.size).toBe(0);
   });
 
-  test("moves the volume of one replica alone", () => {
+  test("a single per-replica volume can be moved without the others", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(2)));
     const worldOf = (state: typeof shop.world.state) => ({ ...shop.world.world(), state });
@@ -123,7 +124,7 @@ describe("a service with a volume for each replica", () => {
   });
 });
 
-test("what cannot have a volume for each replica, or a second copy, is refused", () => {
+test("a deploy rejects volumes that cannot be per-replica volumes or cannot be replicated", () => {
   const shop = new Shop(1);
   const refusal = (spec: StackSpec): string => {
     try {
@@ -154,7 +155,7 @@ test("what cannot have a volume for each replica, or a second copy, is refused",
   expect(refusal(stack(1))).toContain("per_replica of a volume cannot change");
 });
 
-test("whatever happens to nodes and tasks, a replica's data stays where it is, and no other task gets it", () => {
+test("under random node and task events, a per-replica volume stays on its node and only tasks of its slot use it", () => {
   const events = fc.array(
     anyEvent.filter(({ kind }) => kind !== "deploy" && kind !== "remove"),
     { minLength: 5, maxLength: 25 },

@@ -1,4 +1,4 @@
-// A warning of tasks that write to one volume at the same time.
+// Tests the warning about several tasks that write to one volume at the same time.
 
 import { expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -15,7 +15,7 @@ function db(mode: ServiceMode): ServiceSpec {
   return serviceOf("shop", "db", { mode, volume: "shop_data" });
 }
 
-test("a deploy warns of replicas that write to one volume", () => {
+test("a deploy warns when several replicas write to one volume", () => {
   const model = new WorldModel();
   model.node("n1");
   const { result } = deployStack(stackOf("shop", [db({ kind: "replicated", replicas: 3 })]))(
@@ -25,7 +25,7 @@ test("a deploy warns of replicas that write to one volume", () => {
   expect(result.warnings).toEqual([WARNING]);
 });
 
-test("one writer at a time, one on each node, and readers are fine", () => {
+test("there is no shared-volume warning for one writer at a time, one writer per node, or read-only mounts", () => {
   expect(sharedVolumeWarning(db({ kind: "replicated", replicas: 1 }))).toBeUndefined();
   expect(sharedVolumeWarning(db({ kind: "global" }))).toBeUndefined();
   const job = (concurrency: number): ServiceSpec => ({

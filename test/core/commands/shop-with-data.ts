@@ -1,4 +1,5 @@
-// A shop whose database has written to its volume, for tests of what becomes of the data.
+// Defines a test fixture: a stack named shop whose database has written to its volume. Tests use it to check what
+// happens to the data.
 
 import { expect } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
@@ -79,7 +80,7 @@ export class Shop {
     return [...this.world.state.volumePin.values()][0];
   }
 
-  /** Node of the newest task of the database, or why it waits. */
+  /** The node of the database's newest task, or the reason why that task waits. */
   get place(): string | undefined {
     const task = [...this.world.state.task.values()].findLast(
       ({ desired, withdrawal }) => desired === "running" && withdrawal === undefined,

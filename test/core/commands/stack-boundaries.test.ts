@@ -1,4 +1,5 @@
-// Two stacks that share volumes, networks, secrets and configs: deploying or removing one changes nothing of the other.
+// Tests two stacks that share volumes, networks, secrets and configs. Deploying or removing one stack must not change
+// the other.
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
@@ -13,7 +14,7 @@ import { load, problems } from "../../compose/harness.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
-/** A cluster of one node that takes Compose files. */
+/** A single-node cluster to which tests deploy Compose files. */
 class Cluster {
   readonly world = new WorldModel();
   readonly state = this.world.state;
@@ -43,7 +44,7 @@ class Cluster {
     return [...this.state[kind].values()].find((one) => one.name === name);
   }
 
-  /** Saves that a volume has a backup with this password. */
+  /** Records that a volume has a backup encrypted with this password. */
   backedUp(name: string, password: string): void {
     const { id } = this.volume(name);
     this.state.volumeBackup.set(id, { id, used: { repository: "n1:/srv", password } });
@@ -77,8 +78,8 @@ function shopWithData(): Cluster {
   return cluster;
 }
 
-describe("the volume of another stack", () => {
-  test("stays as it is when a stack mounts it as external, and when that stack is removed with its volumes", () => {
+describe("volume of another stack", () => {
+  test("a volume is unchanged when another stack mounts it as external, and when that stack is removed with its volumes", () => {
     const cluster = shopWithData();
     const before = cluster.volume("shop_data");
     const result = cluster.deploy("ci", mounting("shop_data", EXTERNAL));
@@ -87,13 +88,16 @@ describe("the volume of another stack", () => {
     expect(cluster.volume("shop_data")).toEqual(before);
   });
 
-  test.each([KEEP_ONE, "x-davit: {copies: 2, copy_every: 1h}"])("cannot be given %s", (settings) => {
-    expect(() => shopWithData().deploy("ci", mounting("shop_data", `${EXTERNAL}, ${settings}`))).toThrow(
-      "volume shop_data belongs to stack shop, so this file cannot set x-davit.backup or x-davit.copies",
-    );
-  });
+  test.each([KEEP_ONE, "x-davit: {copies: 2, copy_every: 1h}"])(
+    "a stack cannot set %s on a volume of another stack",
+    (settings) => {
+      expect(() => shopWithData().deploy("ci", mounting("shop_data", `${EXTERNAL}, ${settings}`))).toThrow(
+        "volume shop_data belongs to stack shop, so this file cannot set x-davit.backup or x-davit.copies",
+      );
+    },
+  );
 
-  test("can be mounted by a file that repeats its settings, with a warning", () => {
+  test("a file that repeats the settings of another stack's volume can mount it, with a warning", () => {
     const cluster = shopWithData();
     const before = cluster.volume("shop_data");
     const { warnings } = cluster.deploy("ci", mounting("shop_data", `${EXTERNAL}, ${SAFE}`));
@@ -102,11 +106,11 @@ describe("the volume of another stack", () => {
     expect(cluster.volume("shop_data")).toEqual(before);
   });
 
-  test("cannot be taken with name:", () => {
+  test("a stack cannot take over the volume of another stack by declaring its name", () => {
     expect(() => shopWithData().deploy("ci", mounting("own", "name: shop_data"))).toThrow("belongs to stack shop");
   });
 
-  test("keeps its backups after its stack was removed, and takes new settings until that stack returns", () => {
+  test("a volume keeps its backup settings after its stack is removed, and another stack can change them until the owner is redeployed", () => {
     const cluster = shopWithData();
     cluster.remove("shop");
     cluster.deploy("store", mounting("shop_data", EXTERNAL));
@@ -118,7 +122,7 @@ describe("the volume of another stack", () => {
     expect(cluster.volume("shop_data").backup?.keep).toEqual({ last: 3 });
   });
 
-  test("that belongs to one replica is not deleted while it is mounted, and its name is reserved", () => {
+  test("a per-replica volume cannot be deleted while another stack mounts it, and no other stack can declare its name", () => {
     const cluster = new Cluster();
     cluster.deploy("shop", mounting("data", "x-davit: {per_replica: true}"));
     cluster.world.run(2_000);
@@ -136,11 +140,11 @@ test.each(["volumes", "networks"] as const)("the stack field of %s cannot name a
   );
 });
 
-describe("an external volume that no stack owns", () => {
+describe("external volume without an owning stack", () => {
   test.each([
     ["first", "second"],
     ["second", "first"],
-  ])("keeps the settings of the %s stack that names it when the %s is deployed", (setter, other) => {
+  ])("an external volume keeps the settings from the %s stack when the %s stack is deployed", (setter, other) => {
     const cluster = new Cluster();
     for (const stack of ["first", "second"]) cluster.deploy(stack, mounting("nas", EXTERNAL));
     cluster.deploy(setter, mounting("nas", `${EXTERNAL}, ${SAFE}`));
@@ -154,7 +158,7 @@ describe("an external volume that no stack owns", () => {
     expect(cluster.volume("nas").backup).toBeUndefined();
   });
 
-  test("keeps settings from 0.2.0, which did not save the stack that set them", () => {
+  test("an external volume keeps settings saved by 0.2.0, which did not record the stack that set them", () => {
     const cluster = new Cluster();
     cluster.deploy("first", mounting("nas", EXTERNAL));
     cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`));
@@ -172,15 +176,15 @@ describe("an external volume that no stack owns", () => {
   });
 });
 
-describe("a file that drops the settings of its own volume", () => {
+describe("removal of a volume's backup and replica settings", () => {
   test.each([
     ["", "update its backups end, its second copy ends"],
     [KEEP_ONE, "update its scheduled backups end, its second copy ends"],
-  ])("has a plan that says what ends: {%s}", (settings, step) => {
+  ])("the deploy plan says which backups and replicas end when a volume's settings become {%s}", (settings, step) => {
     expect(described(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
   });
 
-  test("leaves the backups restorable, from their repository and with their password", () => {
+  test("after a volume's backup settings are removed, its backups can still be restored with the former repository and password", () => {
     const cluster = shopWithData();
     cluster.backedUp("shop_data", "old_password");
     cluster.deploy("shop", mounting("data", ""));
@@ -195,7 +199,7 @@ describe("a file that drops the settings of its own volume", () => {
   });
 });
 
-describe("a network that two stacks are on", () => {
+describe("network shared by two stacks", () => {
   const on = (declaration: string): string =>
     `services: {app: {image: web, networks: [back]}}\nnetworks: {back: {name: back, ${declaration}}}`;
 
@@ -206,7 +210,7 @@ describe("a network that two stacks are on", () => {
     return cluster;
   }
 
-  test("stays internal when its stack is removed, and goes with the last stack", () => {
+  test("a shared network stays internal when its owning stack is removed, and is removed with the last stack that uses it", () => {
     const cluster = shared();
     expect(described(cluster.remove("shop"), "network")).toEqual(["update it stays, because it is used by ci"]);
     cluster.deploy("ci", on(EXTERNAL));
@@ -215,7 +219,7 @@ describe("a network that two stacks are on", () => {
     expect(cluster.named("network", "back")).toBeUndefined();
   });
 
-  test("cannot be changed or removed by the stack that does not own it", () => {
+  test("a shared network cannot be changed or removed by a stack that does not own it", () => {
     const cluster = shared();
     const before = cluster.named("network", "back");
     expect(() => cluster.deploy("ci", on("internal: false"))).toThrow("belongs to stack shop");
@@ -223,16 +227,19 @@ describe("a network that two stacks are on", () => {
     expect(cluster.named("network", "back")).toEqual(before);
   });
 
-  test.each(["shop", "renamed"])("can be defined by stack %s after its stack was removed", (stack) => {
-    const cluster = shared();
-    cluster.remove("shop");
-    cluster.deploy("ci", on(EXTERNAL));
-    cluster.deploy(stack, on("internal: true"));
-    expect(cluster.named("network", "back")).toMatchObject({ stack, external: false });
-  });
+  test.each(["shop", "renamed"])(
+    "a shared network can be defined by stack %s after its owning stack was removed",
+    (stack) => {
+      const cluster = shared();
+      cluster.remove("shop");
+      cluster.deploy("ci", on(EXTERNAL));
+      cluster.deploy(stack, on("internal: true"));
+      expect(cluster.named("network", "back")).toMatchObject({ stack, external: false });
+    },
+  );
 });
 
-describe("the secret of a stack", () => {
+describe("secret of a stack", () => {
   const using = (declaration: string): string =>
     `services: {app: {image: web, secrets: [key]}}\nsecrets: {key: {name: key, ${declaration}}}`;
   const OWN = using("environment: VALUE");
@@ -244,7 +251,7 @@ describe("the secret of a stack", () => {
     return cluster;
   }
 
-  test("stays while another stack uses it, when the file drops it and when the stack is removed", () => {
+  test("a secret that another stack uses is kept when its own stack drops it or is removed", () => {
     const cluster = shared();
     const stays = ["secret key stays, because it is used by ci_app"];
     expect(cluster.deploy("shop", "services: {app: {image: web}}").warnings).toEqual(stays);
@@ -252,7 +259,7 @@ describe("the secret of a stack", () => {
     expect(described(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
   });
 
-  test("can be taken over by another stack, or be shared, only after its stack has left it", () => {
+  test("a stack's secret can be taken over by another stack, or become shared, only after its stack has released it", () => {
     const cluster = shared();
     expect(() => cluster.deploy("renamed", OWN, { key: "one" })).toThrow("belongs to stack shop");
     expect(() => cluster.run(putSecret(secretOf("key", "one"), true))).toThrow("belongs to stack shop");
@@ -263,7 +270,7 @@ describe("the secret of a stack", () => {
     expect(cluster.run(putSecret(secretOf("key", "one"), true)).stack).toBeUndefined();
   });
 
-  test("is neither changed nor removed while backups are encrypted with it", () => {
+  test("a secret cannot be changed or removed while backups are encrypted with it", () => {
     const cluster = shopWithData();
     cluster.deploy("keys", OWN, { key: "one" });
     cluster.backedUp("shop_data", "key");

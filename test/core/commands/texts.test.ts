@@ -1,5 +1,5 @@
-// Texts of a specification that become a part of a file, a rule or a command on a node: the API refuses what would mean something else there, and
-// what an earlier release stored is left out of what nodes are told.
+// Tests strings of a specification that end up in a file, rule or command on a node. The API rejects strings that could
+// be misinterpreted there. Invalid strings stored by an earlier release are not sent to nodes.
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -31,7 +31,7 @@ function withContainer(container: Partial<ContainerSpec>): ServiceSpec {
   return { ...spec, template: { ...spec.template, container: { ...spec.template.container, ...container } } };
 }
 
-/** What the API says against a service. */
+/** Returns the message with which a deploy rejects the service, or "" if it is accepted. */
 function refusal(spec: ServiceSpec): string {
   try {
     deployStack(stackOf("shop", [spec]))(begunState(), commandContext(1_000));
@@ -41,7 +41,7 @@ function refusal(spec: ServiceSpec): string {
   }
 }
 
-describe("the API refuses", () => {
+describe("validation of strings that reach nodes", () => {
   test.each([
     ["an IPv6 host address", withTemplate({ ports: [port("::1")] }), "'::1' is IPv6"],
     ["a host name as host address", withTemplate({ ports: [port("localhost")] }), "not an IPv4 address"],
@@ -73,11 +73,11 @@ describe("the API refuses", () => {
       { ...withTemplate({}), scale: { min: 0, idleMs: 600_000, ports: [70_000] } },
       "port 70000 is not from 1 to 65535",
     ],
-  ])("%s in words", (_, spec, message) => {
+  ])("the API rejects %s with a clear message", (_, spec, message) => {
     expect(refusal(spec)).toContain(message);
   });
 
-  test("a network's name with an escape sequence in it", () => {
+  test("the API rejects a network name that contains an escape sequence", () => {
     const networks = [networkOf("shop", "a\u001b[2J")];
     expect(() => deployStack(stackOf("shop", [], networks))(begunState(), commandContext(1_000))).toThrow(
       "is not a network name",
@@ -85,14 +85,14 @@ describe("the API refuses", () => {
   });
 });
 
-test("every address of the host may be written in four ways, and nodes understand each", () => {
+test("an empty host address, 0.0.0.0 and :: all mean every address of the host, and nodes get :: as 0.0.0.0", () => {
   for (const hostIp of ["", "0.0.0.0", "::"]) expect(refusal(withTemplate({ ports: [port(hostIp)] }))).toBe("");
   expect(bindablePorts([port("::")])).toEqual([port("0.0.0.0")]);
   expect(refusal(withTemplate({ ports: [port("::"), { ...port("127.0.0.1"), target: 81 }] }))).toContain("twice");
 });
 
-describe("what an earlier release stored", () => {
-  /** A service that is in the state as it is, without a check. */
+describe("values stored by an earlier release", () => {
+  /** Returns a state with a service that was stored without validation. */
   function stored(template: Partial<TaskTemplate>, ingress: readonly IngressSpec[]): MutableState {
     const state = begunState();
     applyChanges(state, deployStack(stackOf("shop", [withTemplate({})]))(state, commandContext(1_000)).changes);
@@ -103,7 +103,7 @@ describe("what an earlier release stored", () => {
     return state;
   }
 
-  test("and would break a node's rules or its proxy is not told to nodes; the rest is, and the reason is known", () => {
+  test("stored values that would break a node's firewall rules or proxy are left out with a reason, and the rest is sent to nodes", () => {
     const pages = { [INJECTED]: "x", "503": "<p>sorry</p>" };
     const state = stored({ ports: [port("::1"), { ...port("::"), published: { from: 81, to: 81 } }] }, [
       { ...ROUTE, errorPages: pages },
@@ -120,7 +120,7 @@ describe("what an earlier release stored", () => {
     ]);
   });
 
-  test("and is in order is told as it was", () => {
+  test("valid values stored by an earlier release are sent to nodes unchanged", () => {
     const ports = [port("127.0.0.1")];
     const state = stored({ ports }, [ROUTE]);
     expect(bindablePorts(ports)).toEqual(ports);

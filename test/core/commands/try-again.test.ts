@@ -1,4 +1,4 @@
-// Deploying the same again after its update failed.
+// Tests redeploying an unchanged stack after its update failed.
 
 import { expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
@@ -14,7 +14,7 @@ function run<Result>(state: MutableState, command: Command<Result>) {
   return outcome;
 }
 
-test("deploying the same again after a failed update tries again, once for each deploy", () => {
+test("redeploying an unchanged stack retries a failed update, and further deploys change nothing", () => {
   const world = new WorldModel();
   world.node("n1");
   const shopOf = (image: string) => stackOf("shop", [serviceOf("shop", "web", { image, replicas: 1 })]);

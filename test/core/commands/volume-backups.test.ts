@@ -1,4 +1,4 @@
-// When backups are due, what takes the place of what, and what becomes of a run.
+// Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
 
 import { expect, test } from "vitest";
 import { nextDueMs, stageOfBackup, startDueBackups } from "../../../src/core/commands/due-backups.ts";
@@ -49,7 +49,7 @@ class SafeShop extends Shop {
     return stage.kind === "go" ? run.kind : `${stage.kind}: ${stage.why}`;
   }
 
-  /** Looks whether something is due, as the coordinator does now and then. */
+  /** Advances the clock and starts the backups that are due, as the coordinator does periodically. */
   look(laterMs = 0): void {
     this.world.nowMs += laterMs;
     const input = { worldOf: this.worldOf, ...commandContext(this.world.nowMs) };
@@ -64,7 +64,7 @@ class SafeShop extends Shop {
     this.run(backUpVolume({ ref: "data", worldOf: this.worldOf }));
   }
 
-  /** The present run succeeds. */
+  /** Marks the current run as successful. */
   made(snapshot: string): void {
     this.run(() =>
       backupMade({ ...this.ending, used: { repository: "x", password: "x" }, snapshot, bytes: 5, description: "" })(
@@ -79,7 +79,7 @@ class SafeShop extends Shop {
   }
 }
 
-test("a schedule counts from its deployment, and of several missed times only one backup is made", () => {
+test("a backup schedule starts at its deploy, and several missed times cause only one backup", () => {
   const shop = new SafeShop({ schedule: HOURLY });
   expect(shop.record.run).toBeUndefined();
   expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
@@ -97,7 +97,7 @@ test("a schedule counts from its deployment, and of several missed times only on
   expect(shop.record.due?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
 });
 
-test("a time that a wrong clock has put far ahead is corrected, and one of a changed schedule replaced", () => {
+test("a backup time that a wrong clock has put far in the future is corrected", () => {
   const shop = new SafeShop({ schedule: HOURLY });
   shop.look(1_000 * HOUR_MS);
   shop.made("aa");
@@ -105,7 +105,7 @@ test("a time that a wrong clock has put far ahead is corrected, and one of a cha
   expect(shop.record.due?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
 });
 
-test("a backup waits for its nodes, and is told when it waits for more than an hour", () => {
+test("a backup waits for a lost node, and one overdue event is sent after more than an hour", () => {
   const shop = new SafeShop({ schedule: HOURLY });
   shop.world.lose(shop.other);
   shop.look(HOUR_MS);
@@ -115,7 +115,7 @@ test("a backup waits for its nodes, and is told when it waits for more than an h
   expect([shop.record.run?.isOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
 });
 
-test("a run that fails is tried again, and given up after the third time; what would fail again is not tried", () => {
+test("a failed backup run is tried three times in total, and a permanent failure is not retried", () => {
   const shop = new SafeShop();
   shop.backUp();
   const { ending } = shop;
@@ -132,7 +132,7 @@ test("a run that fails is tried again, and given up after the third time; what w
   expect(shop.record.failed).toBeUndefined();
 });
 
-test("a restore takes the place of a backup, and nothing takes that of a restore", () => {
+test("a restore replaces a running backup, but a backup cannot replace a running restore", () => {
   const shop = new SafeShop();
   shop.backUp();
   const { ending } = shop;
@@ -142,7 +142,7 @@ test("a restore takes the place of a backup, and nothing takes that of a restore
   shop.run(restore);
   expect(shop.stage).toBe("restore");
   expect(() => shop.backUp()).toThrow("a restore of it is under way");
-  // the backup was on its way already, and is whole
+  // The backup had already started, and it completes.
   shop.run(() =>
     backupMade({ ...ending, used: { repository: "x", password: "x" }, snapshot: "aa", bytes: 5, description: "" })(
       shop.world.state,
@@ -153,7 +153,7 @@ test("a restore takes the place of a backup, and nothing takes that of a restore
   expect([shop.stage, shop.world.state.volumeTransfer.size]).toEqual(["none", 1]);
 });
 
-test("a volume whose node is lost is restored to another one, which has it from then on", () => {
+test("a volume whose node is lost can be restored to another node, and is then pinned there", () => {
   const shop = new SafeShop({ repository: "s3:https://s3.example/bucket" });
   const { worldOf, isInContact } = shop;
   const restore = restoreVolume({ ref: "data", snapshot: "latest", node: shop.other, worldOf, isInContact });
@@ -163,12 +163,12 @@ test("a volume whose node is lost is restored to another one, which has it from 
   expect([shop.stage, shop.pin?.nodeIds]).toEqual(["restore", [shop.home]]);
   shop.run((_state, context) => backupArrived(shop.ending, { worldOf, isInContact }, context)(shop.world.state));
   expect(shop.pin).toMatchObject({ nodeIds: [shop.other], old: [shop.home] });
-  // nothing starts on an empty volume meanwhile
+  // Meanwhile no task starts on an empty volume.
   shop.go();
   expect(shop.place).toBe("volume data gets new data");
 });
 
-test("what cannot be done is refused with what to do instead", () => {
+test("backup commands are rejected with a clear message if the repository is missing, invalid or conflicting, or there is no backup to verify", () => {
   const shop = new Shop();
   const worldOf = (state: State): World => ({ ...shop.world.world(), state });
   expect(() => shop.run(backUpVolume({ ref: "data", worldOf }))).toThrow("it is not known where backups go");

@@ -1,4 +1,5 @@
-// The data of a stack's volumes when the stack is removed with them: nothing is left on any node, and nothing new begins with old data.
+// Tests the deletion of volume data when a stack is removed with its volumes. No data remains on any node, and no new
+// volume starts with stale data.
 
 import { describe, expect, test } from "vitest";
 import { deployStack, removeStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -17,8 +18,8 @@ function copiesOf({ world }: Shop): readonly DoomedCopy[] {
   return world.state.volumeDeletion.get("data")?.copies ?? [];
 }
 
-describe("a stack is removed with its volumes", () => {
-  test("the data is to be deleted where it was used, and elsewhere what davit made", () => {
+describe("stack removal with volumes", () => {
+  test("removing a stack with its volumes schedules the deletion on every node, and marks the node where the data was used", () => {
     const shop = new Shop();
     const { steps, warnings } = shop.run(REMOVE);
     expect(steps.at(-1)).toMatchObject({
@@ -29,7 +30,7 @@ describe("a stack is removed with its volumes", () => {
     expect(copiesOf(shop)).toEqual([{ nodeId: shop.home, wasUsed: true }, { nodeId: shop.other }]);
   });
 
-  test("the same stack does not start on a node before its old data is deleted there", () => {
+  test("a redeployed stack does not start on a node until its stale data there is deleted", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     shop.go();
@@ -43,7 +44,7 @@ describe("a stack is removed with its volumes", () => {
     expect(shop.world.state.volumeDeletion.size).toBe(0);
   });
 
-  test("data is deleted once no task has it and its node can be reached", () => {
+  test("volume data is deleted only when no task uses it and its node is reachable", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     const hindrance = () => hindranceOf(shop.world.world(), "data", { nodeId: shop.home });
@@ -54,7 +55,7 @@ describe("a stack is removed with its volumes", () => {
     expect(hindrance()).toBe("down");
   });
 
-  test("data on a removed node is deleted when its host joins again", () => {
+  test("a pending deletion of volume data on a removed node resumes when the host rejoins", () => {
     const shop = new Shop();
     shop.remove(shop.home);
     shop.run(REMOVE);
@@ -67,7 +68,7 @@ describe("a stack is removed with its volumes", () => {
     expect(state.removedNode.size).toBe(0);
   });
 
-  test("a node that is removed takes along what was only suspected there", () => {
+  test("removing a node drops its pending deletion if the volume was never used there or the data was deleted", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     shop.go();
@@ -77,7 +78,7 @@ describe("a stack is removed with its volumes", () => {
     expect([shop.world.state.volumeDeletion.size, shop.world.state.removedNode.size]).toEqual([0, 0]);
   });
 
-  test("an agent that is too old keeps its data, and the user is told", () => {
+  test("volume data stays on a node whose agent is too old to delete it, and the user gets a warning", () => {
     const shop = new Shop();
     const status = shop.world.state.nodeStatus.get(shop.home) ?? expect.fail("no status");
     shop.world.state.nodeStatus.set(shop.home, { ...status, protocol: 1 });
@@ -87,7 +88,7 @@ describe("a stack is removed with its volumes", () => {
     expect(copiesOf(shop)).toEqual([{ nodeId: shop.other }]);
   });
 
-  test("the data of an external volume stays", () => {
+  test("the data of an external volume is kept when its stack is removed with volumes", () => {
     const shop = new Shop();
     const volume = { name: "theirs", stack: "shop", driver: "local", driverOpts: {}, labels: {}, external: true };
     const stack = stackOf("shop", [serviceOf("shop", "db", { volume: "theirs" })]);
@@ -96,7 +97,7 @@ describe("a stack is removed with its volumes", () => {
     expect([...shop.world.state.volumeDeletion.keys()]).toEqual(["data"]);
   });
 
-  test("a failure is noted once for each reason", () => {
+  test("a failed deletion of volume data is recorded only once for the same reason", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     const kept = copyKept("data", shop.home, "container backup has it");
@@ -107,8 +108,8 @@ describe("a stack is removed with its volumes", () => {
   });
 });
 
-describe("old copies of a volume's data", () => {
-  test("are deleted on request, also before a new one is made, which then starts empty on any node", () => {
+describe("stale volume data", () => {
+  test("stale data is deleted on request, even before the volume is recreated, and the volume can then start empty on that node", () => {
     const shop = new Shop();
     shop.run(removeOldCopies("data"));
     expect(copiesOf(shop)).toEqual([]);
@@ -125,7 +126,7 @@ describe("old copies of a volume's data", () => {
     expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: [shop.home], madeOn: [shop.home], isRenewed: true });
   });
 
-  test("are kept in use by no task that ended there", () => {
+  test("stale data can be deleted once the task that used it on that node has ended", () => {
     const shop = new Shop();
     shop.world.lose(shop.home);
     shop.forget(shop.other);
@@ -140,7 +141,7 @@ describe("old copies of a volume's data", () => {
     expect(shop.place).toBe(shop.other);
   });
 
-  test("stay where the agent is too old to delete them, and the command says so", () => {
+  test("deleting stale data fails with a clear message if the node's agent is too old", () => {
     const shop = new Shop();
     shop.world.lose(shop.home);
     shop.forget(shop.other);
@@ -150,7 +151,7 @@ describe("old copies of a volume's data", () => {
   });
 });
 
-test("a volume that nothing uses is removed with its data, or without", () => {
+test("an unused volume can be removed with or without its data", () => {
   for (const withData of [true, false]) {
     const shop = new Shop();
     shop.run(removeStack({ name: "shop", volumes: false }));

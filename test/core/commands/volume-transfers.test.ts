@@ -1,5 +1,5 @@
-// A volume moves with its service: it runs while its data is copied, stops for the rest, and starts where the data is. Nothing is given up
-// before the data has arrived.
+// Tests moving a volume with its service. The service runs during the first copy, stops for the final sync, and starts
+// on the target node. The source is kept until the data has arrived.
 
 import { describe, expect, test } from "vitest";
 import {
@@ -40,8 +40,8 @@ function hold(shop: Shop, { id }: VolumeTransfer): void {
   shop.go();
 }
 
-describe("a move", () => {
-  test("leaves the service alone while most is copied, stops it for the rest, and starts it on the other node", () => {
+describe("volume move", () => {
+  test("a volume move keeps the service running during the first copy, stops it for the final sync, and starts it on the target node", () => {
     const shop = new Shop();
     const transfer = moving(shop);
     shop.go();
@@ -56,7 +56,7 @@ describe("a move", () => {
     expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.home] });
   });
 
-  test("that fails after the service stopped lets it go on where it was", () => {
+  test("when a volume move fails after the service has stopped, the service resumes on the source node", () => {
     const shop = new Shop();
     const transfer = moving(shop);
     hold(shop, transfer);
@@ -66,7 +66,7 @@ describe("a move", () => {
     expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
   });
 
-  test("whose target is lost is released, and waits; one whose volume or node is gone ends", () => {
+  test("a volume move releases the service and waits when its target is lost, and ends when the volume is no longer pinned", () => {
     const shop = new Shop();
     const transfer = moving(shop);
     hold(shop, transfer);
@@ -79,7 +79,7 @@ describe("a move", () => {
     expect(stage(shop)).toBe("end");
   });
 
-  test("ends when the node is named where the data is; asked for again it goes on", () => {
+  test("repeating a volume move continues it, and moving to the node that has the data cancels it", () => {
     const shop = new Shop();
     const transfer = moving(shop);
     expect(move(shop, shop.other)).toBe(transfer);
@@ -88,7 +88,7 @@ describe("a move", () => {
     expect(shop.pin).toMatchObject({ nodeIds: [shop.home] });
   });
 
-  test("is refused when the service could not run there, or a node does not answer", () => {
+  test("a volume move is rejected if the service cannot run on the target node or that node does not answer", () => {
     const shop = new Shop();
     const other = shop.world.state.node.get(shop.other);
     if (other === undefined) expect.fail("there is no other node");
@@ -100,7 +100,7 @@ describe("a move", () => {
   });
 });
 
-test("uploaded data replaces that of a volume while its service is stopped", () => {
+test("imported data replaces the data of a volume while its service is stopped", () => {
   const shop = new Shop();
   shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }));
   expect(stage(shop)).toBe("wait");

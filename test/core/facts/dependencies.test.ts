@@ -1,4 +1,5 @@
-// depends_on: who waits for whom, when that ends, and that nothing waits for what can never come.
+// Tests depends_on: which service waits for which, when the wait ends, and that no service waits for a condition that
+// can never be met.
 
 import { describe, expect, test } from "vitest";
 import type { Dependency, ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
@@ -36,7 +37,7 @@ function images(world: WorldModel, name: string): readonly string[] {
     .sort();
 }
 
-/** A run of a job ends. */
+/** Ends the current run of a job. */
 function endRun(world: WorldModel, name: string, state: "complete" | "failed"): void {
   for (const task of world.live(name))
     world.status(task.id, {
@@ -47,8 +48,8 @@ function endRun(world: WorldModel, name: string, state: "complete" | "failed"): 
     });
 }
 
-describe("at its first start a service", () => {
-  test("waits for the first healthy task of another, and says so", () => {
+describe("depends_on at the first start", () => {
+  test("a new service waits for the first healthy task of its dependency and reports why it waits", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 5_000 });
     deploy(world, "web", "web:1", [after("db")]);
@@ -70,7 +71,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("with service_started does not wait for its health", () => {
+  test("a service with the condition service_started does not wait for its dependency to be healthy", () => {
     const world = nodes(1);
     deploy(world, "db", "db:1", [], one, { settleMs: 60_000 });
     deploy(world, "web", "web:1", [after("db", { condition: "service_started" })]);
@@ -79,7 +80,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("waits for a job to succeed, which waits for another service in turn", () => {
+  test("a new service waits for a job to succeed, while the job waits for its own dependency", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 3_000 });
     deploy(world, "migrate", "m:1", [after("db")], job);
@@ -99,7 +100,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("fails with the job that it waits for, and starts when a later run succeeds", () => {
+  test("a new service fails when the job that it depends on fails, and starts when a later run succeeds", () => {
     const world = nodes(1);
     deploy(world, "migrate", "m:1", [], job);
     deploy(world, "web", "web:1", [after("migrate", { condition: "service_completed_successfully" })]);
@@ -116,7 +117,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not wait for a job whose deployed run succeeded, though a later one failed", () => {
+  test("a new service does not wait for a job whose deployed run succeeded, even if a later run failed", () => {
     const world = nodes(1);
     deploy(world, "migrate", "m:1", [], job);
     world.run(1_000);
@@ -135,7 +136,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("waits for every task of a service that ends, which is not run again when its node is drained or lost", () => {
+  test("a new service waits until all tasks of a one-off dependency complete, and they do not run again when their node is drained or lost", () => {
     const world = nodes(2);
     deploy(world, "init", "i:1", [], two, { restart: UNTIL_DONE });
     deploy(world, "web", "web:1", [after("init", { condition: "service_completed_successfully" })], one);
@@ -156,7 +157,7 @@ describe("at its first start a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not wait for what fails or is not there when that is not required", () => {
+  test("a new service does not wait for an optional dependency that fails or does not exist", () => {
     const world = nodes(1);
     world.broken.add("cache:1");
     deploy(world, "cache", "cache:1", [], one);
@@ -178,7 +179,7 @@ describe("at its first start a service", () => {
           world.state.service.set("db", { ...service, job: { suspended: true, requested: 0 } });
       },
     ],
-  ])("does not wait for one that %s", (_, prepare) => {
+  ])("a new service does not wait for a dependency that %s", (_, prepare) => {
     const world = nodes(1);
     prepare(world);
     deploy(world, "web", "web:1", [after("db", { condition: "service_completed_successfully" })]);
@@ -188,7 +189,7 @@ describe("at its first start a service", () => {
   });
 });
 
-describe("once it has begun a service", () => {
+describe("depends_on after the first start", () => {
   function running(): WorldModel {
     const world = nodes(3);
     deploy(world, "db", "db:1", [], one);
@@ -198,7 +199,7 @@ describe("once it has begun a service", () => {
     return world;
   }
 
-  test("does not wait again to be healed, moved or scaled up while the other is away", () => {
+  test("a running service replaces lost tasks and scales up without waiting for an unhealthy dependency", () => {
     const world = running();
     const home = world.running("db")[0]?.nodeId;
     world.volume("never");
@@ -213,7 +214,7 @@ describe("once it has begun a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not wait again in the middle of a change when the node of what has changed is removed", () => {
+  test("an update in progress does not wait for its dependency again when the node of an updated task is removed", () => {
     const world = nodes(3);
     const slowly = { delayMs: 60_000 };
     const change = (version: number): void => {
@@ -233,7 +234,7 @@ describe("once it has begun a service", () => {
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
   });
 
-  test("changes after the first healthy task of the new version of the other, not before", () => {
+  test("a service is updated only after the new version of its dependency has a healthy task", () => {
     const world = running();
     deploy(world, "db", "db:2", [], one, { settleMs: 6_000 });
     deploy(world, "web", "web:2", [after("db")]);
@@ -247,7 +248,7 @@ describe("once it has begun a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("changes at once when the other does not change, though that is not healthy", () => {
+  test("a service is updated immediately if its dependency is unchanged, even if that is unhealthy", () => {
     const world = running();
     world.status(world.live("db")[0]?.id ?? expect.fail(), { healthy: false });
     deploy(world, "web", "web:2", [after("db")]);
@@ -256,7 +257,7 @@ describe("once it has begun a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("goes on waiting while the other's update is paused, and changes once that has gone back", () => {
+  test("an update keeps waiting while its dependency's update is paused, and continues after the dependency is rolled back", () => {
     const world = running();
     world.broken.add("db:2");
     deploy(world, "db", "db:2", [], one);
@@ -271,7 +272,7 @@ describe("once it has begun a service", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("goes back to its version before without waiting", () => {
+  test("a rollback does not wait for dependencies", () => {
     const world = running();
     deploy(world, "db", "db:2", [], one, { settleMs: 60_000 });
     const web = world.state.service.get("web");

@@ -1,4 +1,4 @@
-// The one rule about ports of a host: who is in whose way, and which port of a range is free.
+// Tests the single rule for host ports: which bindings conflict, and which port of a range is free.
 
 import { assert as check, constantFrom, integer, property, record, array } from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -19,7 +19,7 @@ function spec(from: number, to: number, hostIp?: string): PortSpec {
   };
 }
 
-describe("a port of a host", () => {
+describe("host ports", () => {
   test.each([
     [undefined, "127.0.0.1", true],
     ["0.0.0.0", "127.0.0.1", true],
@@ -27,16 +27,16 @@ describe("a port of a host", () => {
     ["10.0.0.7", "10.0.0.7", true],
     ["10.0.0.8", "10.0.0.7", false],
     ["127.0.0.53", "10.0.0.7", false],
-  ])("at %s and at %s: only one can have it: %s", (one, other, isTaken) => {
+  ])("whether a host port bound at %s conflicts with the same port at %s is %s", (one, other, isTaken) => {
     expect(portOwner(place(one), [place(other)]) !== undefined).toBe(isTaken);
     expect(portOwner(place(other), [place(one)]) !== undefined).toBe(isTaken);
   });
 
-  test("is free beside another number and another protocol", () => {
+  test("a host port does not conflict with another port number or another protocol", () => {
     expect(portOwner(place(), [place(undefined, 81), place(undefined, 80, "udp")])).toBeUndefined();
   });
 
-  test("that is taken is told with all who have it, the first first", () => {
+  test("a host port that is in use is reported with all its owners, in order", () => {
     const claims = [
       { ...place("10.0.0.7"), by: "web" },
       { ...place(), by: "nginx" },
@@ -46,7 +46,7 @@ describe("a port of a host", () => {
   });
 });
 
-test("of a range the first free port is chosen, a preferred one before it", () => {
+test("a free preferred port of a range is chosen, or else the first free port", () => {
   const ips = constantFrom(undefined, "0.0.0.0", "10.0.0.7", "10.0.0.8");
   const claim = record({ published: integer({ min: 1, max: 8 }), protocol: constantFrom("tcp", "udp"), hostIp: ips });
   check(

@@ -1,19 +1,19 @@
-// Waits between tries of one thing.
+// Tests the backoff between retries.
 
 import { expect, test } from "vitest";
 import { BACKOFF_MAX_MS, backoffMs } from "../../../src/core/facts/restarts.ts";
 
-test("the first try does not wait, then waits double up to a minute", () => {
+test("the first attempt has no backoff, and later delays double up to one minute", () => {
   expect([0, 1, 2, 3, 4, 5, 6, 7, 8].map((failures) => backoffMs(1_000, failures))).toEqual([
     0, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000, 60_000,
   ]);
 });
 
-test("a first wait that is longer than the cap is kept", () => {
+test("an initial backoff that is longer than the cap is kept", () => {
   expect(backoffMs(90_000, 1)).toBe(90_000);
   expect(backoffMs(90_000, 9)).toBe(90_000);
 });
 
-test("no number of failures makes a wait beyond counting", () => {
+test("the backoff does not overflow after a very large number of failures", () => {
   expect(backoffMs(1, 1_000_000)).toBe(BACKOFF_MAX_MS);
 });

@@ -1,4 +1,5 @@
-// Which certificates are due: what routes need, when they are renewed, how failures put them off, and what is forgotten.
+// Tests certificate planning: which certificates routes need, when they are renewed, how failures delay retries, and
+// which are removed.
 
 import { describe, expect, test } from "vitest";
 import { failed, forgotten, issued, proving } from "../../../src/core/ingress/changes.ts";
@@ -26,8 +27,8 @@ const sealed = (fromMs: number, days: number) => ({
   notAfterMs: fromMs + days * DAY,
 });
 
-describe("a plan", () => {
-  test("asks the world for public names and the cluster for others, once for each host, and nobody where TLS is off or one's own", () => {
+describe("certificate plan", () => {
+  test("public hosts get ACME certificates, internal hosts get the cluster's, and hosts without TLS or with a user's certificate get none", () => {
     const state = stateWith([
       { host: "shop.example.com", tls: "auto" },
       { host: "shop.internal", tls: "auto" },
@@ -42,7 +43,7 @@ describe("a plan", () => {
     ]);
   });
 
-  test("renews when a third of the lifetime is left, less a share that differs by name, and then asks for nothing", () => {
+  test("a certificate is renewed when a third of its lifetime is left, with jitter by name, and not earlier", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, issued(state, need, sealed(NOW, 90)).changes);
@@ -53,7 +54,7 @@ describe("a plan", () => {
     expect(renewalAt(0, 90 * DAY, 0)).toBeGreaterThan(renewalAt(0, 90 * DAY, 1));
   });
 
-  test("follows the authority's advice on when to renew, but leaves a tenth of the lifetime for tries", () => {
+  test("certificate renewal follows the window that the CA suggests, but leaves a tenth of the lifetime for retries", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, issued(state, need, sealed(NOW, 90)).changes);
@@ -67,7 +68,7 @@ describe("a plan", () => {
     expect(planCertificates(state, NOW + DAY, half, () => revoked).get).toEqual([need]);
   });
 
-  test("does not ask a server again before it wants to be asked, but within a week", () => {
+  test("a failed certificate request waits as long as the server asks, but at most one week", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, failed(state, need, "too many", NOW, 2 * DAY).changes);
@@ -76,7 +77,7 @@ describe("a plan", () => {
     expect(planCertificates(state, NOW, half).nextMs).toBe(NOW + 7 * DAY);
   });
 
-  test("waits longer after each failure, keeps what is in use meanwhile, and does not wait when asked", () => {
+  test("failed certificate requests back off and keep the current certificate, and a manual renewal skips the backoff", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, failed(state, need, "no such name", NOW).changes);
@@ -93,7 +94,7 @@ describe("a plan", () => {
     expect(planCertificates(state, NOW, half).get).toEqual([need]);
   });
 
-  test("one of another source stays in use until the new one is there, and is tried for at once", () => {
+  test("when a certificate's source changes, the new one is requested immediately and the old one stays in use until it arrives", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     applyChanges(state, issued(state, { name: "shop.example.com", source: "internal" }, sealed(NOW, 90)).changes);
     const need = { name: "shop.example.com", source: "acme" } as const;
@@ -103,7 +104,7 @@ describe("a plan", () => {
     expect(planCertificates(state, NOW, half)).toMatchObject({ get: [], nextMs: NOW + 60_000 });
   });
 
-  test("forgets what no route names, but never one's own", () => {
+  test("certificates that no route uses are removed, except those that the user added", () => {
     const state = stateWith([]);
     const record = (id: string, source: Certificate["source"]): Certificate => ({ id, index: 1, source, hosts: [id] });
     state.certificate.set("gone.example.com", record("gone.example.com", "acme"));

@@ -1,4 +1,4 @@
-// Who is in contact, silent or lost, and when nobody is judged: the coordinator's side of leases.
+// Tests node leases on the coordinator: when a node is ready, silent or lost, and when failover is suspended.
 
 import { describe, expect, test } from "vitest";
 import {
@@ -18,7 +18,10 @@ const [n1, n2, n3] = ["n1", "n2", "n3"].map((name) => asId<"node">(name)) as [No
 const all = [n1, n2, n3];
 const nobody: ReadonlySet<NodeId> = new Set();
 
-/** Runs time on in steps of 250 ms; the nodes of `alive` send heartbeats every interval. Indirect probes fail at once. */
+/**
+ * Advances time in steps of 250 ms. The nodes in `alive` send a heartbeat every interval. Indirect probes fail
+ * immediately.
+ */
 function run(
   table: LeaseTable,
   fromMs: number,
@@ -39,7 +42,7 @@ function run(
 }
 
 describe("node leases on the coordinator", () => {
-  test("a node that sends heartbeats is ready, one that never did is silent and not ready", () => {
+  test("a node that sends heartbeats is ready, and a node that never sent one is silent", () => {
     const { presence } = run(startLeases(all, 0), 0, 4_000, [n1, n2]);
     expect([...presence]).toEqual([
       [n1, "ready"],
@@ -48,7 +51,7 @@ describe("node leases on the coordinator", () => {
     ]);
   });
 
-  test("a node that never sent a heartbeat counts as connecting for one lease, and no longer though more than half are silent", () => {
+  test("a node that never sent a heartbeat counts as connecting for one lease only, even if more than half of the nodes are silent", () => {
     const table = startLeases(all, 0);
     heartbeatReceived(table, n1, 100);
     const at = (bootMs: number) => tickLeases({ ...table, tickedMs: bootMs }, all, new Set([n3]), bootMs);
@@ -60,7 +63,7 @@ describe("node leases on the coordinator", () => {
     expect([...at(300).connecting]).toEqual([n2]);
   });
 
-  test("a node is lost when its lease ended and the indirect probe failed, not before", () => {
+  test("a node is lost only after its lease has expired and the indirect probe has failed", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const before = run(started.table, 4_250, LEASE_MS - 500, [n1, n2]);
     expect(before.presence.get(n3)).not.toBe("lost");
@@ -69,7 +72,7 @@ describe("node leases on the coordinator", () => {
     expect(after.presence.get(n1)).toBe("ready");
   });
 
-  test("an indirect probe that is still under way delays the verdict for a limited time", () => {
+  test("a pending indirect probe delays marking a node as lost, but only for a limited time", () => {
     let table = startLeases(all, 0);
     const at = (ms: number): Presence | undefined => {
       for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
@@ -82,7 +85,7 @@ describe("node leases on the coordinator", () => {
     expect(at(LEASE_MS + 1_000)).toBe("lost");
   });
 
-  test("an indirect probe starts early enough to be answered when the lease ends", () => {
+  test("one indirect probe of a silent node starts before its lease expires", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     let looks = 0;
     let { table } = started;
@@ -95,14 +98,14 @@ describe("node leases on the coordinator", () => {
     expect(looks).toBe(1);
   });
 
-  test("when more than half of the nodes fall silent together, none is lost however long it lasts", () => {
+  test("when more than half of the nodes become silent together, none is marked as lost, however long the silence lasts", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const { table, presence } = run(started.table, 4_250, 60_000, [n1]);
     expect(table.failoverSuspended).toBe(true);
     expect([presence.get(n2), presence.get(n3)]).toEqual(["silent", "silent"]);
   });
 
-  test("nodes whose last heartbeats were almost an interval apart still count together when failover is suspended", () => {
+  test("nodes whose last heartbeats were almost an interval apart count as silent together, so none is marked as lost", () => {
     let table = startLeases(all, 0);
     table = heartbeatReceived(table, n1, 100);
     table = heartbeatReceived(table, n2, 1_000);
@@ -132,21 +135,21 @@ describe("node leases on the coordinator", () => {
     expect(presence.get(n2)).toBe("lost");
   });
 
-  test("a loop that stood still for longer than a heartbeat gives everyone a full lease, since heartbeats may have come in vain", () => {
+  test("when the coordinator's loop stalls for longer than a heartbeat interval, every node gets a full lease, because heartbeats may have been missed", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const tick = tickLeases(started.table, all, nobody, 4_000 + 3_600_000);
     expect([...tick.presence.values()]).toEqual(["silent", "silent", "silent"]);
     expect(run(tick.table, 3_604_250, 2_000, all).presence.get(n2)).toBe("ready");
   });
 
-  test("a silence is known to the moment, and a loop that stands still does not count it on", () => {
+  test("the duration of a node's silence is exact between ticks, and excludes time in which the coordinator's loop stalled", () => {
     const table = run(startLeases(all, 0), 0, 10_000, [n1]).table;
     expect(silenceOf(table, n2, 10_100, 250)).toBe(10_100);
     expect(silenceOf(table, n2, 60_000, 250)).toBe(10_250);
     expect(silenceOf(heartbeatReceived(table, n2, 10_100), n2, 10_120, 250)).toBe(20);
   });
 
-  test("losing the session stops new work at once but expires nothing", () => {
+  test("a node whose session is lost becomes silent immediately, but its lease does not expire", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const tick = tickLeases(contactLost(started.table, n2), all, nobody, 4_250);
     expect(tick.presence.get(n2)).toBe("silent");

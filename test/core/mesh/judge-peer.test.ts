@@ -1,4 +1,4 @@
-// What is said of a way between two nodes, by what was measured: each fault with what to do about it.
+// Tests how the connection between two nodes is rated from measurements. Each problem comes with a hint.
 
 import { expect, test } from "vitest";
 import { judgePeer, type PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
@@ -21,7 +21,7 @@ function without<Key extends keyof PeerMeasurement>(key: Key): Omit<PeerMeasurem
   return rest;
 }
 
-test("a way that loses nothing is good, and one packet of ten is no word worth", () => {
+test("a peer connection that loses at most one packet in ten is rated good", () => {
   expect(judgePeer("n1", good)).toEqual({ verdict: "good", problem: "", wayOut: "" });
   expect(judgePeer("n1", { ...good, small: { sent: 10, back: 9 } }).verdict).toBe("good");
 });
@@ -47,21 +47,21 @@ test.each([
     "large packets (1420 bytes) from n1 to n2 are lost, small ones arrive",
     "lower the MTU",
   ],
-] as const)("%s is bad, with a hint", (_what, measured, problem, wayOut) => {
+] as const)("a peer connection with %s is rated bad, with a hint", (_what, measured, problem, wayOut) => {
   const verdict = judgePeer("n1", measured);
   expect(verdict.verdict).toBe("bad");
   expect(verdict.problem).toContain(problem);
   expect(verdict.wayOut).toContain(wayOut);
 });
 
-test("a way that loses more is poor", () => {
+test("a peer connection that loses three packets in ten is rated poor", () => {
   expect(judgePeer("n1", { ...good, small: { sent: 10, back: 7 } })).toMatchObject({
     verdict: "poor",
     problem: "30 % of the packets from n1 to n2 are lost",
   });
 });
 
-test("without encryption nobody shakes hands, and nobody is blamed for it", () => {
+test("without encryption, a missing handshake is not reported as the cause of a connection problem", () => {
   const { problem } = judgePeer("n1", { ...without("handshakeAgoS"), ...silent, encryption: "off" });
   expect(problem).toBe("n1 gets no answer from n2 through the mesh");
 });

@@ -1,4 +1,5 @@
-// Services that want each other, or not, and slots that follow those of another service.
+// Tests affinity and anti-affinity between services, and co-location of slots with those of another service
+// (x-davit.with).
 
 import { describe, expect, test } from "vitest";
 import { planRebalance } from "../../../src/core/place/rebalance.ts";
@@ -9,7 +10,7 @@ const near = (service: string, required: boolean) => ({ affinity: [{ service, re
 const apart = (service: string, required: boolean) => ({ antiAffinity: [{ service, required }] });
 
 describe("affinity", () => {
-  test("when it is required, tasks go only where the other service is, and wait for its first task", () => {
+  test("with required affinity, tasks wait for the other service's first task and are placed only on its nodes", () => {
     const world = nodes(3);
     world.deploy("web", replicated(2), placing(near("cache", true)));
     world.run(2_000);
@@ -20,7 +21,7 @@ describe("affinity", () => {
     expectRest(world);
   });
 
-  test("when it is preferred, it counts more than evenness, and a full node is left", () => {
+  test("preferred affinity outranks even spreading, and tasks use another node when the preferred one is full", () => {
     const world = nodes(3);
     world.deploy("cache", replicated(1), placing({ constraints: [on("n2")] }));
     world.run(2_000);
@@ -30,7 +31,7 @@ describe("affinity", () => {
     expectRest(world);
   });
 
-  test("to itself, the first task goes anywhere and the others beside it", () => {
+  test("with required affinity to its own service, the first task is placed anywhere and the others on the same node", () => {
     const world = nodes(3);
     world.deploy("web", replicated(3), placing(near("web", true)));
     world.run(3_000);
@@ -38,7 +39,7 @@ describe("affinity", () => {
     expectRest(world);
   });
 
-  test("to itself, tasks go elsewhere together when their node is lost, or emptied", () => {
+  test("tasks with required affinity to their own service move together when their node is lost or drained", () => {
     const world = nodes(3);
     world.deploy("web", replicated(2), placing(near("web", true)));
     world.run(3_000);
@@ -51,7 +52,7 @@ describe("affinity", () => {
     expectRest(world);
   });
 
-  test("to each other, the first task goes anywhere and all others beside it", () => {
+  test("services whose required affinities form a cycle are all placed on one node", () => {
     const world = nodes(3);
     world.deploy("busy", replicated(1), template());
     world.deploy("web", replicated(2), placing(near("cache", true)));
@@ -65,21 +66,24 @@ describe("affinity", () => {
     expectRest(world);
   });
 
-  test.each(["by an earlier plan", "by the same plan"])("a task that is ended %s is no company", (when) => {
-    const world = nodes(2);
-    world.routesGeneration = 1;
-    world.deploy("cache", replicated(1), template());
-    world.run(2_000);
-    world.scale("cache", 0);
-    if (when === "by an earlier plan") world.plan();
-    world.deploy("web", replicated(1), placing(near("cache", true)));
-    world.rest();
-    expect(waits(world, "web")).toEqual(["2 nodes have no task of cache"]);
-  });
+  test.each(["by an earlier plan", "by the same plan"])(
+    "a task that is being stopped %s does not satisfy affinity",
+    (when) => {
+      const world = nodes(2);
+      world.routesGeneration = 1;
+      world.deploy("cache", replicated(1), template());
+      world.run(2_000);
+      world.scale("cache", 0);
+      if (when === "by an earlier plan") world.plan();
+      world.deploy("web", replicated(1), placing(near("cache", true)));
+      world.rest();
+      expect(waits(world, "web")).toEqual(["2 nodes have no task of cache"]);
+    },
+  );
 });
 
 describe("anti-affinity", () => {
-  test("when it is required, neither of the two joins the other, whichever says so", () => {
+  test("required anti-affinity keeps two services apart, whichever of them declares it", () => {
     const world = nodes(2);
     world.deploy("noisy", replicated(1), placing({ ...apart("web", true), constraints: [on("n1")] }));
     world.run(2_000);
@@ -94,7 +98,7 @@ describe("anti-affinity", () => {
     expectRest(world);
   });
 
-  test("a service that refuses another says its name where that one waits", () => {
+  test("a task blocked by another service's anti-affinity names that service in its wait reason", () => {
     const world = nodes(1);
     world.deploy("noisy", replicated(1), placing(apart("web", true)));
     world.run(2_000);
@@ -104,7 +108,7 @@ describe("anti-affinity", () => {
     expectRest(world);
   });
 
-  test("to itself, each node gets one, and the next waits", () => {
+  test("with required anti-affinity to its own service, each node gets one task and the remaining task waits", () => {
     const world = nodes(2);
     world.deploy("web", replicated(3), placing(apart("web", true)));
     world.run(3_000);
@@ -113,7 +117,7 @@ describe("anti-affinity", () => {
     expectRest(world);
   });
 
-  test("when it is preferred, it gives way to having a place at all", () => {
+  test("preferred anti-affinity is ignored when the task fits on no other node", () => {
     const world = nodes(2);
     world.deploy("noisy", replicated(1), placing({ constraints: [on("n1")] }));
     world.run(2_000);
@@ -124,21 +128,24 @@ describe("anti-affinity", () => {
   });
 });
 
-describe("a home for each of two that must be apart", () => {
+describe("scarce nodes of services with anti-affinity", () => {
   const onSecond = placing({ constraints: [on("n2")] });
 
-  test.each(["backup", "db"])("%s says so: the one that may go anywhere leaves the other one's only node", (sayer) => {
-    const world = nodes(3);
-    const [mine, other] = sayer === "backup" ? [apart("db", true), {}] : [{}, apart("backup", true)];
-    world.deploy("backup", replicated(4), placing(mine));
-    world.deploy("db", replicated(2), placing({ ...other, constraints: [on("n2")] }));
-    world.run(4_000);
-    expect(placesOf(world, "backup")).toEqual(["n1", "n1", "n3", "n3"]);
-    expect(placesOf(world, "db")).toEqual(["n2", "n2"]);
-    expectRest(world);
-  });
+  test.each(["backup", "db"])(
+    "when %s declares anti-affinity, the unconstrained service avoids the only node that the other service can use",
+    (sayer) => {
+      const world = nodes(3);
+      const [mine, other] = sayer === "backup" ? [apart("db", true), {}] : [{}, apart("backup", true)];
+      world.deploy("backup", replicated(4), placing(mine));
+      world.deploy("db", replicated(2), placing({ ...other, constraints: [on("n2")] }));
+      world.run(4_000);
+      expect(placesOf(world, "backup")).toEqual(["n1", "n1", "n3", "n3"]);
+      expect(placesOf(world, "db")).toEqual(["n2", "n2"]);
+      expectRest(world);
+    },
+  );
 
-  test("also while the other one still waits for something else", () => {
+  test("anti-affinity keeps a service's only node free while that service still waits for a dependency", () => {
     const world = nodes(2);
     const first = { service: "schema", condition: "service_healthy", required: true, restart: false } as const;
     world.broken.add("schema:v1");
@@ -157,7 +164,7 @@ describe("a home for each of two that must be apart", () => {
   test.each([
     ["a limit for each node", placing({ maxPerNode: 1 })],
     ["one task on each by its own word", placing(apart("db", true))],
-  ])("one that may be on any node keeps as many as it needs: %s", (_how, db) => {
+  ])("anti-affinity leaves an unconstrained service as many free nodes as it needs when it has %s", (_how, db) => {
     const world = nodes(5);
     world.deploy("backup", replicated(5), placing(apart("db", true)));
     world.deploy("db", replicated(3), db);
@@ -167,7 +174,7 @@ describe("a home for each of two that must be apart", () => {
     expectRest(world);
   });
 
-  test("a global service has the nodes that it may be on, where there are others", () => {
+  test("anti-affinity keeps the eligible nodes of a global service free if other nodes are available", () => {
     const world = nodes(3, (at) => (at === 3 ? {} : { disk: "ssd" }));
     world.deploy("batch", replicated(2), placing(apart("store", true)));
     world.deploy(
@@ -181,7 +188,7 @@ describe("a home for each of two that must be apart", () => {
     expectRest(world);
   });
 
-  test("it is a wish: what has nowhere else to go goes there, and says so to the other", () => {
+  test("a task that fits nowhere else takes another service's only node, and that service reports the anti-affinity as its wait reason", () => {
     const world = nodes(2);
     world.deploy("backup", replicated(1), placing({ ...apart("db", true), constraints: [on("n2")] }));
     world.deploy("db", replicated(1), onSecond);
@@ -193,7 +200,7 @@ describe("a home for each of two that must be apart", () => {
     expectRest(world);
   });
 
-  test("a rebalance clears the only node of what came later", () => {
+  test("a rebalance moves a task with anti-affinity off the only node that a later service can use", () => {
     const world = nodes(2);
     world.deploy("backup", replicated(2), placing(apart("db", true)));
     world.run(10_000);
@@ -208,7 +215,7 @@ describe("a home for each of two that must be apart", () => {
 });
 
 describe("x-davit.with", () => {
-  test("each slot goes where its partner is, and waits for a partner without a place", () => {
+  test("with x-davit.with, each slot is placed on the node of the same slot of the other service, and waits if there is none", () => {
     const world = nodes(3);
     world.deploy("side", replicated(4), placing({ with: "web" }));
     world.run(2_000);
@@ -220,7 +227,7 @@ describe("x-davit.with", () => {
     expectRest(world);
   });
 
-  test("what the partner's node lacks is said of that node", () => {
+  test("a co-located task that does not fit names its partner's node and the missing resource", () => {
     const world = nodes(2);
     world.deploy("web", replicated(1), placing({}, { cpus: 3 }));
     world.run(2_000);
@@ -230,7 +237,7 @@ describe("x-davit.with", () => {
     expectRest(world);
   });
 
-  test("when the partner moves it moves, without a moment on a node that is being emptied", () => {
+  test("a co-located task follows its partner off a draining node, and every slot keeps a running task", () => {
     const world = nodes(3);
     world.deploy("side", replicated(2), placing({ with: "web" }, {}, "side:v1"));
     world.deploy("web", replicated(2), template());
@@ -250,7 +257,7 @@ describe("x-davit.with", () => {
     expectRest(world);
   });
 
-  test("a lost node's pair is replaced as a pair", () => {
+  test("co-located tasks of a lost node are replaced together on one node", () => {
     const world = nodes(3);
     world.deploy("side", replicated(2), placing({ with: "web" }));
     world.deploy("web", replicated(2), template());
@@ -262,19 +269,22 @@ describe("x-davit.with", () => {
     expectRest(world);
   });
 
-  test.each(["start-first", "stop-first"] as const)("an update of either keeps them together (%s)", (order) => {
-    const world = nodes(3);
-    world.deploy("side", replicated(3), placing({ with: "web" }), { order });
-    world.deploy("web", replicated(3), template(), { order });
-    world.run(8_000);
-    world.deploy("web", replicated(3), template({ image: "web:v2" }), { order });
-    world.run(60_000);
-    world.deploy("side", replicated(3), placing({ with: "web" }, {}, "side:v2"), { order });
-    world.run(60_000);
-    for (const slot of [1, 2, 3]) expect(placeOf(world, "side", slot)).toBe(placeOf(world, "web", slot));
-    expect(world.state.rollout.get("side")?.state).toBe("completed");
-    expectRest(world);
-  });
+  test.each(["start-first", "stop-first"] as const)(
+    "co-located tasks stay together when either service is updated (%s)",
+    (order) => {
+      const world = nodes(3);
+      world.deploy("side", replicated(3), placing({ with: "web" }), { order });
+      world.deploy("web", replicated(3), template(), { order });
+      world.run(8_000);
+      world.deploy("web", replicated(3), template({ image: "web:v2" }), { order });
+      world.run(60_000);
+      world.deploy("side", replicated(3), placing({ with: "web" }, {}, "side:v2"), { order });
+      world.run(60_000);
+      for (const slot of [1, 2, 3]) expect(placeOf(world, "side", slot)).toBe(placeOf(world, "web", slot));
+      expect(world.state.rollout.get("side")?.state).toBe("completed");
+      expectRest(world);
+    },
+  );
 });
 
 function on(name: string) {

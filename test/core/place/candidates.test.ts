@@ -1,5 +1,5 @@
-// Candidates are kept from one task to the next: whatever was booked and given back in between, the first is the one that asking every node
-// would find.
+// Tests the cache of candidate nodes that is kept from one task to the next. After any reservations and releases, its
+// first candidate must equal the result of ranking all nodes.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -32,8 +32,8 @@ function world(): WorldModel {
   return model;
 }
 
-describe("candidates", () => {
-  test("give the node that is best of all, after any bookings", () => {
+describe("cached candidate nodes", () => {
+  test("the cached candidates yield the best of all nodes after any sequence of reservations and releases", () => {
     fc.assert(
       fc.property(fc.array(move, { maxLength: 40 }), (moves) => {
         const model = world();

@@ -1,4 +1,4 @@
-// What constraints say, as they are written, and which nodes meet them.
+// Tests the parsing of placement constraints and which nodes meet them.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -27,7 +27,7 @@ function problem(text: string): string {
   return "problem" in parsed ? parsed.problem : renderConstraint(parsed.constraint);
 }
 
-describe("what a constraint holds for", () => {
+describe("constraint evaluation", () => {
   const labels = { zone: "B", disk_gb: "500", empty: "", version: "1.2.3" };
   test.each([
     ["node.labels.zone == b", true],
@@ -71,12 +71,12 @@ describe("what a constraint holds for", () => {
     ["node.ip == 192.168.0.0/16", false],
     ["node.ip in (192.168.0.0/16, 10.0.0.8/29)", true],
     ["node.ip == 10.0.*", true],
-  ])("says of %s that it is met: %s", (text, expected) => {
+  ])("the constraint %s evaluates to %s", (text, expected) => {
     expect(holds(text, labels)).toBe(expected);
   });
 });
 
-describe("what is wrong with a constraint is said, with what is near", () => {
+describe("constraint parsing", () => {
   test.each([
     ["disk == ssd", /^'disk' is not an attribute of a node: node\.id, .*engine\.labels\.NAME$/],
     ["node.hostnam == n1", /did you mean node\.hostname\?/],
@@ -100,11 +100,11 @@ describe("what is wrong with a constraint is said, with what is near", () => {
     ["node.role == manager", /fits no node: the coordinator runs no tasks/],
     ["node.role", /is not a constraint: write node\.labels\.disk == ssd/],
     ["", /is not a constraint/],
-  ])("says what is wrong with %s", (text, expected) => {
+  ])("the invalid constraint '%s' is rejected with an explanation", (text, expected) => {
     expect(problem(text)).toMatch(expected);
   });
 
-  test("whatever is read is written as it can be read again", () => {
+  test("a parsed constraint is rendered in a form that parses to the same constraint", () => {
     const value = fc.constantFrom("a", "b-*", "10.0.0.0/8", "5", "1.5", "?x", "a, b");
     fc.assert(
       fc.property(
@@ -120,7 +120,7 @@ describe("what is wrong with a constraint is said, with what is near", () => {
     );
   });
 
-  test("no text makes the reader throw", () => {
+  test("the constraint parser never throws, whatever the input", () => {
     fc.assert(
       fc.property(fc.string({ maxLength: 80 }), (text) => {
         for (const written of [text, `node.labels.a ${text}`])
@@ -130,8 +130,8 @@ describe("what is wrong with a constraint is said, with what is near", () => {
   });
 });
 
-describe("patterns", () => {
-  test("a star takes any run, a question mark one character, a backslash the next one as it is", () => {
+describe("glob patterns", () => {
+  test("in a constraint pattern, * matches any text, ? matches one character, and a backslash escapes the next character", () => {
     const cases = [
       ["*", "", true],
       ["a*", "a", true],
@@ -149,7 +149,7 @@ describe("patterns", () => {
       );
   });
 
-  test("agrees with a regular expression, and takes no long time for many stars", () => {
+  test("constraint pattern matching agrees with a regular expression and stays fast with many stars", () => {
     fc.assert(
       fc.property(
         fc.array(fc.constantFrom("a", "b", "*", "?"), { maxLength: 8 }),
@@ -165,7 +165,7 @@ describe("patterns", () => {
   });
 });
 
-test("what a node lacks is told for one and for several", () => {
+test("an unmet constraint is described by the label that the nodes lack or have", () => {
   const told = (text: string): string => {
     const parsed = parseConstraint(text);
     return "problem" in parsed ? parsed.problem : describeUnmet(parsed.constraint).several;

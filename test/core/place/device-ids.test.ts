@@ -1,5 +1,5 @@
-// Named resources whose ids a node was told: each task holds some, and no two on one node hold the same. Each test ends with a plan that has
-// nothing left to do.
+// Tests generic resources that a node lists by ID. Each task holds some of the IDs, and no two tasks on a node hold the
+// same one. Each test ends by checking that planning again changes nothing.
 
 import { afterEach, describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
@@ -32,14 +32,14 @@ function started(generic: NonNullable<Node["generic"]>, replicas: number, gpu = 
   world.run(12_000);
 }
 
-describe("ids of named resources", () => {
-  test("are each held by one task, and what finds none waits", () => {
+describe("IDs of generic resources", () => {
+  test("each generic resource ID is held by one task, and a task that finds too few free IDs waits", () => {
     started({ gpu: ["a", "b", "c"] }, 2, 2);
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
     expect(world.live("ml").find((task) => task.nodeId === undefined)?.waiting).toBe("1 node lacks 2 gpu");
   });
 
-  test("are held until a task is over, also over an update", () => {
+  test("a task holds its generic resource IDs until it has stopped, also during an update", () => {
     started({ gpu: ["a", "b"] }, 2);
     world.deploy("ml", { kind: "replicated", replicas: 2 }, asking(1, "web:v2"));
     for (let at = 0; at < 80; at++) {
@@ -51,7 +51,7 @@ describe("ids of named resources", () => {
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
   });
 
-  test("that a user took away are kept by who has them, and given to nobody else", () => {
+  test("a generic resource ID that the user removed stays with its task and is not given to another", () => {
     started({ gpu: ["a", "b"] }, 1);
     has(asId("n1"), { gpu: ["b", "c"] });
     world.scale("ml", 2);
@@ -59,7 +59,7 @@ describe("ids of named resources", () => {
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
   });
 
-  test("are told to the container, and handed over where the engine knows them", () => {
+  test("generic resource IDs are set in the container's environment, and device paths and CDI names are passed as devices", () => {
     started({ gpu: ["nvidia.com/gpu=0", "/dev/dri/renderD128", "GPU-7"] }, 1, 3);
     const [task] = world.running("ml");
     if (task === undefined) return expect.fail("nothing runs");
@@ -73,7 +73,7 @@ describe("ids of named resources", () => {
     ]);
   });
 
-  test("are none where a node only says how many", () => {
+  test("a task gets no generic resource IDs when its node only declares a count", () => {
     started({ gpu: 2 }, 2);
     expect(idsOf(world.running("ml"))).toEqual([]);
     const [task] = world.running("ml");

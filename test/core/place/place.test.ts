@@ -1,4 +1,4 @@
-// Which node a task gets, and the words for why none takes it.
+// Tests which node a task is placed on, and the reason that is reported when no node is eligible.
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
@@ -98,7 +98,7 @@ describe("filters", () => {
       "has port 22/tcp taken by something outside davit",
     ],
   ];
-  test.each(cases)("%s takes nothing and says why", (_title, prepare, from, why) => {
+  test.each(cases)("%s is not eligible for the task, and the reason is reported", (_title, prepare, from, why) => {
     const world = new WorldModel();
     const id = world.node("n1");
     prepare(world, id);
@@ -107,11 +107,11 @@ describe("filters", () => {
     expect(explanation).toMatchObject({ takes: false, reason: why });
   });
 
-  test("an architecture is known by the kernel's name and by the image's", () => {
+  test("a platform requirement matches a node's architecture by its image name as well as its kernel name", () => {
     expect(reason(ask(three(), placing({ platforms: ["linux/amd64"] })))).toBe("placed on n1");
   });
 
-  describe("nodes that are still connecting after the coordinator's start", () => {
+  describe("nodes that are still connecting after the coordinator starts", () => {
     const starting = (...names: readonly string[]): WorldModel => {
       const world = three();
       for (const name of names) {
@@ -121,7 +121,7 @@ describe("filters", () => {
       return world;
     };
 
-    test("are waited for, and then share the waiting tasks", () => {
+    test("placement waits for nodes that are still connecting, and then spreads the waiting tasks over all nodes", () => {
       const world = starting("n2", "n3");
       world.deploy("web", { kind: "replicated", replicas: 3 }, template());
       world.run(2_000);
@@ -136,7 +136,7 @@ describe("filters", () => {
       expect(world.running("web").map(({ nodeId }) => nodeId)).toEqual(["n1", "n2", "n3"]);
     });
 
-    test("are not waited for when they were lost before, are drained, or could not take the task anyway", () => {
+    test("placement does not wait for connecting nodes that are lost, draining, or not eligible for the task", () => {
       const lost = starting("n2", "n3");
       lost.lose(asId("n2"));
       lost.availability(asId("n3"), "drain");
@@ -148,7 +148,7 @@ describe("filters", () => {
     });
   });
 
-  test("a task that has done its work keeps nothing from others, though it stays in its slot", () => {
+  test("a completed task stays in its slot but no longer holds resources or counts for anti-affinity", () => {
     const world = new WorldModel();
     world.node("n1");
     const asked = { ...reserving(4), ports: [port(80)] };
@@ -165,7 +165,7 @@ describe("filters", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task that has done its work leaves the next one its share of the maximum per node", () => {
+  test("a completed task does not count towards the maximum number of tasks per node", () => {
     const world = new WorldModel();
     world.node("n1");
     const once = { ...placing({ maxPerNode: 1 }), restart: { ...template().restart, condition: "none" as const } };
@@ -179,7 +179,7 @@ describe("filters", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("reasons come by frequency", () => {
+  test("the reasons why nodes are not eligible are sorted by frequency", () => {
     const world = three();
     world.node("n4", { disk: "ssd" });
     world.availability(asId("n3"), "drain");
@@ -188,11 +188,11 @@ describe("filters", () => {
     expect(reason(ask(world, from))).toBe("2 nodes lack label disk=ssd; 1 node is down; 1 node is draining");
   });
 
-  test("without any node the way out is said", () => {
+  test("in a cluster without nodes, the wait reason says how to add one", () => {
     expect(reason(ask(new WorldModel(), template()))).toBe("there are no nodes; add one with davit node add user@host");
   });
 
-  test("a task that is for one node names that node", () => {
+  test("the wait reason of a task that is bound to one node names that node", () => {
     const world = three();
     world.availability(asId("n2"), "pause");
     expect(reason(ask(world, template(), { onlyNode: asId("n2") }))).toBe("n2 is paused");
@@ -200,7 +200,7 @@ describe("filters", () => {
 });
 
 describe("host ports", () => {
-  test("a range gives each task a port of its own until all are taken", () => {
+  test("a host port range gives each task its own port until all ports are taken", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 3 }, template({ ports: [port(8080, 8081)] }));
@@ -212,7 +212,7 @@ describe("host ports", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("that a service publishes on every node are given to no task", () => {
+  test("a port that a service publishes on every node is not given to any task as a host port", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 3 }, template({ ports: [{ ...port(80), mode: "ingress" }] }));
@@ -226,7 +226,7 @@ describe("host ports", () => {
     );
   });
 
-  test("one port can be bound on two addresses, but not beside all addresses", () => {
+  test("a host port can be bound on two different addresses, but not on one address and on all addresses", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("a", { kind: "replicated", replicas: 1 }, template({ ports: [port(80, 80, "10.0.0.1")] }));
@@ -236,7 +236,7 @@ describe("host ports", () => {
   });
 });
 
-describe("host ports beside what listens on a host", () => {
+describe("host ports and other listeners on the host", () => {
   const withListener = (address?: string): WorldModel => {
     const world = new WorldModel();
     const id = world.node("n1");
@@ -253,13 +253,16 @@ describe("host ports beside what listens on a host", () => {
     ["on another address", "10.0.0.1", "127.0.0.1", "placed on n1"],
     ["on all addresses, not only on the same one", "127.0.0.1", undefined, taken],
     ["on one of the same addresses", undefined, "10.0.0.1", taken],
-  ])("the port is asked for %s as something that listens", (_name, listens, hostIp, expected) => {
-    expect(reason(ask(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
-  });
+  ])(
+    "a host port requested %s is checked against the address of an existing listener",
+    (_name, listens, hostIp, expected) => {
+      expect(reason(ask(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
+    },
+  );
 });
 
 describe("ranking", () => {
-  test("the node with the fewest tasks of the service comes first, then the least reserved, then the smallest id", () => {
+  test("nodes are ranked by fewest tasks of the service, then by least reserved resources, then by smallest ID", () => {
     const world = three();
     expect(reason(ask(world, template()))).toBe("placed on n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -271,7 +274,7 @@ describe("ranking", () => {
     expect(reason(ask(world, template()))).toBe("placed on n3");
   });
 
-  test("a spread preference counts more than the number of tasks on a node", () => {
+  test("a spread preference outranks the number of tasks on a node", () => {
     const world = new WorldModel();
     for (const [name, zone] of Object.entries({ n1: "a", n2: "a", n3: "b" })) world.node(name, { zone });
     const spread = placing({ spreadOver: ["node.labels.zone"] });
@@ -286,14 +289,14 @@ describe("ranking", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a node to avoid is taken only when no other will do", () => {
+  test("a node that a task should avoid is chosen only when no other node is eligible", () => {
     const world = three();
     expect(reason(ask(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
     for (const id of ["n2", "n3"]) world.lose(asId(id));
     expect(reason(ask(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n1");
   });
 
-  test("no node gets more than the maximum of a service", () => {
+  test("no node gets more tasks of a service than its maximum per node", () => {
     const world = three();
     world.deploy("web", { kind: "replicated", replicas: 5 }, placing({ maxPerNode: 1 }));
     world.run(3_000);
@@ -306,7 +309,7 @@ describe("ranking", () => {
 });
 
 describe("addresses", () => {
-  test("a freed address is given again only when all others were used", () => {
+  test("successive tasks get different addresses instead of reusing a freed address immediately", () => {
     const world = new WorldModel();
     world.node("n1");
     const seen = new Set<string>();
@@ -317,13 +320,13 @@ describe("addresses", () => {
       world.run(4_000);
       for (const task of world.running("web")) seen.add(task.address ?? "");
     }
-    // the five in history keep theirs; the forgotten ones come round
+    // The five tasks in the history keep their addresses. The addresses of pruned tasks are reused.
     expect(seen.size).toBeGreaterThan(5);
     expect(world.running("web").length).toBe(1);
     expect(world.plan()).toEqual([]);
   });
 
-  test("an address that was given again counts as held although its earlier task has ended", () => {
+  test("a reused address counts as taken even though its earlier task has ended", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -339,7 +342,7 @@ describe("addresses", () => {
 });
 
 describe("volumes", () => {
-  test("replicas that share a volume are placed together from the first moment", () => {
+  test("replicas that share a volume are placed on the same node from the start", () => {
     const world = three();
     world.volume("data");
     world.deploy("store", { kind: "replicated", replicas: 3 }, template({ volume: "data" }));
@@ -349,7 +352,7 @@ describe("volumes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a global service has the volume on each of its nodes", () => {
+  test("the volume of a global service is pinned to each of its nodes", () => {
     const world = three();
     world.volume("data");
     world.deploy("agent", { kind: "global" }, template({ volume: "data" }));

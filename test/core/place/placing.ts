@@ -1,11 +1,12 @@
-// What tests of placing have in common: templates that ask for a place, worlds with zones, where tasks run.
+// Provides shared helpers for placement tests: templates with placement rules, test clusters, and queries for where
+// tasks run.
 
 import { expect } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { PlacementSpec, ResourceAmounts, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
-/** A template with a placement, that reserves something, of an image of its own. */
+/** Returns a task template with the given placement rules, reservations and image. */
 export function placing(
   placement: Partial<PlacementSpec>,
   reserved: Partial<ResourceAmounts> = {},
@@ -21,7 +22,7 @@ export function placing(
   });
 }
 
-/** Nodes n1, n2, … with four processors each. */
+/** Returns a cluster of the nodes n1, n2, …, each with four CPUs. */
 export function nodes(count: number, labelsOf: (at: number) => Record<string, string> = () => ({})): WorldModel {
   const world = new WorldModel();
   for (let at = 1; at <= count; at++) world.node(`n${at}`, labelsOf(at));
@@ -32,7 +33,7 @@ export function replicated(replicas: number) {
   return { kind: "replicated", replicas } as const;
 }
 
-/** Nodes of a service's running tasks, sorted. */
+/** Returns the nodes of a service's running tasks, sorted. */
 export function placesOf(world: WorldModel, service: string): readonly string[] {
   return world
     .running(service)
@@ -40,18 +41,18 @@ export function placesOf(world: WorldModel, service: string): readonly string[] 
     .sort();
 }
 
-/** Why the service's tasks without a node wait. */
+/** Returns the wait reasons of the service's tasks that have no node. */
 export function waits(world: WorldModel, service: string): readonly string[] {
   return world.live(service).flatMap((task) => (task.nodeId === undefined ? [task.waiting ?? ""] : []));
 }
 
-/** The node of a service's running task in a slot. */
+/** Returns the node of a service's running task in a slot. */
 export function placeOf(world: WorldModel, service: string, slot: number): string {
   const task = world.running(service).find((one) => one.slot === slot && one.withdrawal === undefined);
   return task?.nodeId === undefined ? "nowhere" : String(task.nodeId);
 }
 
-/** At rest: planning again changes nothing. */
+/** Asserts the steady state: planning again changes nothing. */
 export function expectRest(world: WorldModel): void {
   expect(world.plan()).toEqual([]);
 }

@@ -1,4 +1,5 @@
-// Room for what is more important: who gives way, who never does, and that it ends.
+// Tests preemption: which tasks are stopped for a task of higher priority, which never are, and that preemption
+// terminates.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -14,7 +15,7 @@ function give(world: WorldModel): readonly string[] {
 }
 
 describe("preemption", () => {
-  test("the fewest tasks of the least importance end, and their tasks say what for", () => {
+  test("preemption stops the fewest tasks of the lowest priority, and records which task displaced them", () => {
     const world = nodes(2);
     world.deploy("batch", replicated(3), placing({ constraints: [on("n1")] }, { cpus: 1 }));
     world.deploy("better", replicated(2), placing({ constraints: [on("n2")], priority: 10 }, { cpus: 2 }));
@@ -29,7 +30,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("one large task ends rather than two small ones", () => {
+  test("preemption stops one large task rather than two small ones", () => {
     const world = nodes(1);
     world.deploy("small", replicated(2), placing({}, { cpus: 1 }));
     world.deploy("large", replicated(1), placing({}, { cpus: 2 }));
@@ -40,7 +41,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("nothing ends for a service that does not ask for it, and that is still placed first", () => {
+  test("a high-priority service without preempt stops no task, but is placed first when resources become free", () => {
     const world = nodes(1);
     world.deploy("batch", replicated(4), placing({}, { cpus: 1 }));
     world.run(3_000);
@@ -56,7 +57,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("a task that writes to a volume never gives way, nor one of the same or higher priority", () => {
+  test("a task that writes to a volume, or has the same or a higher priority, is never preempted", () => {
     const world = nodes(1);
     world.volume("data");
     const writer = placing({}, { cpus: 1 });
@@ -71,7 +72,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("nothing ends where that would not be enough, or where constraints stand in the way", () => {
+  test("no task is preempted if that would not free enough resources or if constraints exclude the node", () => {
     const world = nodes(2);
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
     world.run(3_000);
@@ -82,7 +83,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("several tasks that need room do not end more than is needed, and wait while it is made", () => {
+  test("several preempting tasks stop no more tasks than necessary, and wait until those have stopped", () => {
     const world = nodes(2);
     world.routesGeneration = 1;
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
@@ -100,7 +101,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("a published port is room too", () => {
+  test("a task can be preempted to free a host port", () => {
     const world = nodes(1);
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
     world.deploy("batch", replicated(1), { ...placing({}), ports });
@@ -112,7 +113,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("a task that keeps failing ends nobody", () => {
+  test("a task that keeps failing preempts no other task", () => {
     const world = nodes(1);
     world.broken.add("web:v1");
     const failing = placing(urgent, { cpus: 4 });
@@ -127,7 +128,7 @@ describe("preemption", () => {
     expect(give(world)).toEqual([]);
   });
 
-  test("once room is made it goes to who asked for it, also when the node is lost in between", () => {
+  test("a preempting task is still placed when the node chosen for it is lost during the preemption", () => {
     const world = nodes(2);
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
     world.run(3_000);
@@ -140,7 +141,7 @@ describe("preemption", () => {
     expectRest(world);
   });
 
-  test("whatever the priorities, it comes to rest, and nobody of higher priority gave way", () => {
+  test("for any priorities, preemption reaches a steady state and only stops tasks of lower priority", () => {
     const service = fc.record({
       replicas: fc.integer({ min: 1, max: 6 }),
       cpus: fc.constantFrom(0.5, 1, 2, 3),

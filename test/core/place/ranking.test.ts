@@ -1,4 +1,4 @@
-// How the nodes that can take a task are ranked: spread preferences level by level, strategies, failures.
+// Tests the ranking of eligible nodes: spread preferences level by level, placement strategies, and earlier failures.
 
 import { describe, expect, test } from "vitest";
 import { planRebalance } from "../../../src/core/place/rebalance.ts";
@@ -8,8 +8,8 @@ import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "./plac
 describe("spread preferences over several levels", () => {
   const zoneAndRack = { spreadOver: ["node.labels.zone", "node.labels.rack"] };
 
-  test("even out zones first, then racks inside the zone, not racks of one name across zones", () => {
-    // zone a has racks 1 and 2, zone b only rack 1 on three nodes
+  test("spread preferences balance zones first and then the racks within each zone, even if rack names repeat across zones", () => {
+    // Zone a has racks 1 and 2. Zone b has only rack 1, with three nodes.
     const labels = [
       { zone: "a", rack: "1" },
       { zone: "a", rack: "1" },
@@ -30,7 +30,7 @@ describe("spread preferences over several levels", () => {
     expectRest(world);
   });
 
-  test("a zone that cannot take more gives way to the next", () => {
+  test("when one zone is full, the remaining tasks are placed in another zone", () => {
     const world = nodes(3, (at) => ({ zone: at === 1 ? "a" : "b" }));
     world.deploy("web", replicated(10), placing(zoneAndRack, { cpus: 1 }));
     world.run(3_000);
@@ -40,7 +40,7 @@ describe("spread preferences over several levels", () => {
     expectRest(world);
   });
 
-  test("nodes without the label are a group of their own, also beside one whose label is empty", () => {
+  test("nodes without the spread label form their own group, separate from nodes whose label is empty", () => {
     const world = nodes(3, (at) => (at === 1 ? {} : at === 2 ? { zone: "" } : { zone: "a" }));
     world.deploy("web", replicated(6), placing({ spreadOver: ["node.labels.zone"] }));
     world.run(3_000);
@@ -58,7 +58,7 @@ describe("strategies", () => {
     expectRest(world);
   });
 
-  test("binpack joins the node on which others have reserved the most, and leaves one that is busy by measurement", () => {
+  test("binpack prefers the node with the most reservations, but avoids a node with high measured CPU load", () => {
     const world = nodes(3);
     world.deploy("base", replicated(1), placing({ constraints: [on("n2")] }, { cpus: 2 }));
     world.run(2_000);
@@ -73,7 +73,7 @@ describe("strategies", () => {
     expectRest(world);
   });
 
-  test("spread takes the least busy of nodes that are otherwise equal", () => {
+  test("among otherwise equal nodes, spread chooses the one with the lowest measured CPU load", () => {
     const world = nodes(2);
     const figures = { memoryUsedBytes: 0, diskFreeBytes: 1, diskTotalBytes: 1 };
     world.measured.set(nodeId("n1"), { ...figures, cpuFraction: 0.6 });
@@ -84,7 +84,7 @@ describe("strategies", () => {
   });
 });
 
-test("spread takes the node with the most memory left by measurement of nodes that are otherwise equal", () => {
+test("among otherwise equal nodes, spread chooses the one with the most measured free memory", () => {
   const world = nodes(2);
   const figures = { cpuFraction: 0, diskFreeBytes: 1, diskTotalBytes: 1 };
   world.measured.set(nodeId("n1"), { ...figures, memoryUsedBytes: 7_000_000_000 });
@@ -94,8 +94,8 @@ test("spread takes the node with the most memory left by measurement of nodes th
   expectRest(world);
 });
 
-describe("a node that was lost twice within ten minutes", () => {
-  test("is taken after steady nodes, and like any other ten minutes later", () => {
+describe("flapping nodes", () => {
+  test("a node that was lost twice within ten minutes ranks after stable nodes, and ranks normally ten minutes later", () => {
     const world = nodes(2);
     loseTwice(world, "n1");
     world.deploy("web", replicated(1), template());
@@ -109,7 +109,7 @@ describe("a node that was lost twice within ten minutes", () => {
     expectRest(world);
   });
 
-  test("takes tasks when there is nothing else, and a service is spread over such nodes", () => {
+  test("when all nodes are flapping, a service is still spread over them", () => {
     const world = nodes(3);
     for (const name of ["n1", "n2", "n3"]) loseTwice(world, name);
     world.deploy("web", replicated(3), template());
@@ -118,7 +118,7 @@ describe("a node that was lost twice within ten minutes", () => {
     expectRest(world);
   });
 
-  test("takes its share of a service rather than leave all replicas to the one steady node", () => {
+  test("flapping nodes get their share of a service, so that not all replicas run on the only stable node", () => {
     const world = nodes(4);
     for (const name of ["n1", "n2", "n3"]) loseTwice(world, name);
     world.deploy("web", replicated(4), template());
@@ -127,7 +127,7 @@ describe("a node that was lost twice within ten minutes", () => {
     expectRest(world);
   });
 
-  test("keeps its tasks in a rebalance: the reason passes by itself", () => {
+  test("a rebalance does not move tasks off a flapping node, because the penalty is temporary", () => {
     const world = nodes(2);
     world.deploy("web", replicated(1), template());
     world.run(3_000);
@@ -137,7 +137,7 @@ describe("a node that was lost twice within ten minutes", () => {
   });
 });
 
-test("a node where a version failed several times is taken last for its other slots too, for ten minutes", () => {
+test("a node where a version failed several times ranks last for the service's other slots too, until the failures are cleared", () => {
   const world = nodes(2);
   world.deploy("web", replicated(1), template());
   world.run(2_000);
@@ -148,7 +148,7 @@ test("a node where a version failed several times is taken last for its other sl
   world.scale("web", 3);
   world.run(3_000);
   expect(placesOf(world, "web")).toEqual(["n1", "n2", "n2"]);
-  // the failures are history, and old
+  // Clear the failures, as if they had expired.
   world.status(task.id, { attempt: 1 });
   world.scale("web", 4);
   world.run(3_000);
@@ -156,7 +156,7 @@ test("a node where a version failed several times is taken last for its other sl
   expectRest(world);
 });
 
-test("a node where a slot's task of this version just failed comes last, even against binpack", () => {
+test("a node where a slot's task of the same version just failed ranks last, even with binpack", () => {
   const world = nodes(2);
   const binpacked = placing({ strategy: "binpack" });
   world.deploy("web", replicated(1), { ...binpacked, restart: { ...binpacked.restart, maxAttempts: 1 } });

@@ -1,10 +1,11 @@
-// When an address is given to another: only after every node that was not removed has left it behind, silent ones included.
+// Tests when a task's address can be reused: only after every node that is still in the cluster, even a silent one, has
+// applied routes without it.
 
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import { WorldModel, template } from "../../fakes/world-model.ts";
 
-/** Two nodes that acknowledge everything up to the generation of now, and as many tasks on n1 as are asked for. */
+/** Returns a cluster of two nodes, and a function that makes nodes acknowledge a new routes generation. */
 function routed(): { world: WorldModel; acknowledge: (...nodes: readonly NodeId[]) => void; n1: NodeId; n2: NodeId } {
   const world = new WorldModel();
   world.routesGeneration = 10;
@@ -26,7 +27,7 @@ function onN1(image: string) {
   });
 }
 
-/** Ends all tasks of the service, with every withdrawal acknowledged by those in reach. */
+/** Stops all tasks of the service. The nodes in `by` acknowledge each routes change. */
 function end(
   world: WorldModel,
   name: string,
@@ -43,8 +44,8 @@ function end(
   world.rest();
 }
 
-describe("an address that a task had", () => {
-  test("is held until every node has acknowledged routes without it, the lost one too", () => {
+describe("reuse of task addresses", () => {
+  test("a freed address is reserved until every node, including a lost one, has acknowledged routes without it", () => {
     const { world, acknowledge, n1, n2 } = routed();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -67,7 +68,7 @@ describe("an address that a task had", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not wait for a node that was removed", () => {
+  test("the release of a freed address does not wait for a removed node", () => {
     const { world, acknowledge, n1, n2 } = routed();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -78,7 +79,7 @@ describe("an address that a task had", () => {
     expect(world.state.freedAddress.size).toBe(0);
   });
 
-  test("is held after its task's record has gone, too", () => {
+  test("a freed address stays reserved after its task's record is deleted", () => {
     const { world, n1 } = routed();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -88,7 +89,7 @@ describe("an address that a task had", () => {
     expect(world.state.freedAddress.get("10.210.1.10")?.generation).toBe(world.routesGeneration + 1);
   });
 
-  test("when all are held, is waited for as long as a node in reach may lead to it", () => {
+  test("when all addresses are reserved, a new task waits as long as a connected node may still route to them", () => {
     const { world, acknowledge, n1, n2 } = routed();
     world.deploy("many", { kind: "replicated", replicas: 241 }, onN1("many"));
     world.run(2_000);
@@ -104,7 +105,7 @@ describe("an address that a task had", () => {
     expect(world.tasks("web")[0]).toMatchObject({ nodeId: n1, address: expect.stringMatching(/^10\.210\.1\./) });
   });
 
-  test("when all are held for a node that is away, the one that was left first is given again", () => {
+  test("when all addresses are reserved only because of a lost node, the address that was freed first is reused", () => {
     const { world, acknowledge, n1, n2 } = routed();
     world.deploy("first", { kind: "replicated", replicas: 1 }, onN1("first"));
     world.deploy("many", { kind: "replicated", replicas: 240 }, onN1("many"));

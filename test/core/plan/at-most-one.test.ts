@@ -1,5 +1,5 @@
-// What must never run twice in a slot: another is made only when the one before is certainly gone. Each test ends with a plan that has nothing
-// left to do.
+// Tests tasks that must never run twice in a slot: a replacement starts only when the previous task has certainly
+// stopped. Each test ends by checking that planning again changes nothing.
 
 import { afterEach, describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -10,7 +10,7 @@ import { template, WorldModel } from "../../fakes/world-model.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 const bounded = template({ onLeaseLost: "stop", leaseMs: 30_000 });
-/** (30 s of lease + 10 s of grace) × 1.004 + 2 s. */
+/** (30 s lease + 10 s grace period) × 1.004 + 2 s. */
 const GONE_MS = 42_160;
 
 let world: WorldModel;
@@ -24,7 +24,6 @@ function running(from = bounded): { readonly first: Task } {
   world.run(12_000);
   const [first] = world.running("db");
   if (first?.nodeId === undefined) expect.fail("nothing runs");
-  // a commit each time, as a coordinator has
   return { first };
 }
 
@@ -32,7 +31,7 @@ function nodeOf(task: Task | undefined): string {
   return task?.nodeId ?? "";
 }
 
-/** Time passes, and each commit makes a new generation. */
+/** Advances time. As in the coordinator, each commit creates a new routes generation. */
 function pass(ms: number): void {
   for (let passed = 0; passed < ms; passed += 500) {
     world.run(500);
@@ -50,14 +49,14 @@ function patient(replaceAfterMs: number): void {
     world.state.serviceVersion.set(key, { ...version, spec: { ...version.spec, replaceAfterMs } });
 }
 
-describe("a task that must never run twice", () => {
-  test("is gone after its lease and grace by the slower of two clocks, and what a kill may take", () => {
+describe("at-most-one tasks", () => {
+  test("the safe replacement delay is the task lease plus the grace period, with margins for clock drift and for the kill", () => {
     expect(goneAfterMs(bounded)).toBeCloseTo(GONE_MS);
     expect(goneAfterMs(template())).toBeUndefined();
     running();
   });
 
-  test("is not replaced before its lost node has certainly stopped it, and says what is waited for", () => {
+  test("an at-most-one task is not replaced until its lost node has certainly stopped it, and its wait reason says so", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     pass(GONE_MS - 7_000);
@@ -72,7 +71,7 @@ describe("a task that must never run twice", () => {
     expect(world.state.task.get(first.id)?.desiredReason).toBe(`${nodeOf(first)} is lost, and its lease is over`);
   });
 
-  test("is given up in a commit of its own before another is placed", () => {
+  test("an at-most-one task on a lost node is shut down in a separate commit before its replacement is placed", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     world.nowMs += GONE_MS;
@@ -86,7 +85,7 @@ describe("a task that must never run twice", () => {
     expect(nodeOf(world.live("db")[0])).not.toBe("");
   });
 
-  test("waits for the word of a node that comes back between the two", () => {
+  test("when a lost node returns after its at-most-one task was given up, the replacement waits until the node reports the task as stopped", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     world.nowMs += GONE_MS;
@@ -100,7 +99,7 @@ describe("a task that must never run twice", () => {
     expect(world.state.taskStatus.get(first.id)?.state).toBe("shutdown");
   });
 
-  test("is left where it is when its node comes back in time", () => {
+  test("an at-most-one task is not replaced when its lost node returns in time", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     pass(20_000);
@@ -110,7 +109,7 @@ describe("a task that must never run twice", () => {
     expect(world.live("db")[0]?.waiting).toBeUndefined();
   });
 
-  test("is not given up while most nodes are silent, nor by what a coordinator counted before it started anew", () => {
+  test("an at-most-one task is not replaced while failover is suspended, and silence before a coordinator restart does not count", () => {
     const { first } = running();
     const node = asId<"node">(nodeOf(first));
     world.lose(node);
@@ -125,7 +124,7 @@ describe("a task that must never run twice", () => {
     expect(nodeOf(world.live("db")[0])).not.toBe(nodeOf(first));
   });
 
-  test("is replaced at once when a user says that its node is dead", () => {
+  test("an at-most-one task is replaced immediately when a user confirms that its node is dead", () => {
     const { first } = running();
     const node = world.state.node.get(nodeOf(first));
     if (node === undefined) return expect.fail("no node");
@@ -136,7 +135,7 @@ describe("a task that must never run twice", () => {
     expect(world.running("db").length).toBe(1);
   });
 
-  test("stops before its next version starts, also when its node is lost in the middle of the update", () => {
+  test("an at-most-one task stops before its next version starts, even if its node is lost during the update", () => {
     const { first } = running();
     world.deploy(
       "db",
@@ -156,7 +155,7 @@ describe("a task that must never run twice", () => {
     expect(world.running("db").map((task) => task.specVersion)).toEqual([2]);
   });
 
-  test("moves from a draining node by stopping first", () => {
+  test("an at-most-one task on a draining node stops before its replacement starts", () => {
     const { first } = running();
     world.availability(asId(nodeOf(first)), "drain");
     for (let at = 0; at < 60; at++) {
@@ -168,8 +167,8 @@ describe("a task that must never run twice", () => {
   });
 });
 
-describe("patience with a lost node", () => {
-  test("keeps a task that runs on from being replaced until then, and no longer", () => {
+describe("replace_after", () => {
+  test("a task on a lost node is replaced when replace_after has passed, and not earlier", () => {
     const { first } = running(template());
     patient(60_000);
     world.lose(asId(nodeOf(first)));
@@ -183,7 +182,7 @@ describe("patience with a lost node", () => {
     pass(70_000);
   });
 
-  test("is the longer of the two for what must never run twice", () => {
+  test("an at-most-one task on a lost node waits for replace_after if that is longer than its safe replacement delay", () => {
     const { first } = running();
     patient(90_000);
     world.lose(asId(nodeOf(first)));

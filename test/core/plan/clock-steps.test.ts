@@ -1,5 +1,5 @@
-// A wall clock that is set is no time that passed: what counts time goes on from where it was. Each test ends with a plan that has nothing left
-// to do, and with nothing left to note.
+// Tests that a step of the wall clock does not count as elapsed time: timers continue where they were. Each test ends
+// by checking that planning again changes nothing, and most also check that no clock change remains to be recorded.
 
 import { describe, expect, test } from "vitest";
 import { applyChanges } from "../../../src/core/model/world.ts";
@@ -12,7 +12,7 @@ const one = { kind: "replicated", replicas: 1 } as const;
 class Machine {
   readonly world = new WorldModel();
   bootId = "first";
-  /** What the wall shows beyond the boot clock. */
+  /** How far the wall clock is ahead of the boot clock. */
   aheadMs = 0;
 
   constructor() {
@@ -21,7 +21,7 @@ class Machine {
     this.note();
   }
 
-  /** As the control loop does before each plan. Gives how many records changed. */
+  /** Records the clocks, as the control loop does before each plan. Returns the number of changed records. */
   note(): number {
     const { world, bootId } = this;
     const changes = clockChanges(world.state, { bootId, wallMs: world.nowMs, bootMs: world.nowMs - this.aheadMs });
@@ -36,7 +36,7 @@ class Machine {
   }
 }
 
-/** A canary that has been healthy for a part of its hold. */
+/** Returns a machine with a canary that has been healthy for part of its hold time. */
 function onTrial(holdMs: number): Machine {
   const machine = new Machine();
   const strategy = { kind: "canary", canaries: { tasks: 1 }, weight: 100, holdMs } as const;
@@ -48,18 +48,21 @@ function onTrial(holdMs: number): Machine {
   return machine;
 }
 
-describe("a wall clock that is set", () => {
-  test.each([HOUR_MS, -HOUR_MS])("by %i ms ends no hold early, and puts off none", (byMs) => {
-    const machine = onTrial(60_000);
-    machine.step(byMs);
-    machine.world.run(40_000);
-    expect(machine.world.state.rollout.get("web")?.state).toBe("trial");
-    machine.world.run(20_000);
-    expect(machine.world.state.rollout.get("web")?.state).toBe("completed");
-    expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
-  });
+describe("wall clock steps", () => {
+  test.each([HOUR_MS, -HOUR_MS])(
+    "a wall clock step of %i ms neither shortens nor extends a canary's hold time",
+    (byMs) => {
+      const machine = onTrial(60_000);
+      machine.step(byMs);
+      machine.world.run(40_000);
+      expect(machine.world.state.rollout.get("web")?.state).toBe("trial");
+      machine.world.run(20_000);
+      expect(machine.world.state.rollout.get("web")?.state).toBe("completed");
+      expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
+    },
+  );
 
-  test("lets no progress deadline pass, and none wait for an hour", () => {
+  test("a wall clock step neither triggers a progress deadline nor postpones it", () => {
     const machine = new Machine();
     machine.world.deploy("web", one, template());
     machine.world.run(20_000);
@@ -77,7 +80,7 @@ describe("a wall clock that is set", () => {
     expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
   });
 
-  test("is told by the boot clock: what passed passed, and what slewing does is nothing", () => {
+  test("elapsed time and a small slew of the wall clock are not treated as a clock step", () => {
     const machine = onTrial(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.world.nowMs += 10_000;
@@ -88,7 +91,7 @@ describe("a wall clock that is set", () => {
     expect(machine.world.plan()).toEqual([]);
   });
 
-  test("while its machine boots, or comes to another machine, cannot be told from time", () => {
+  test("a forward clock step across a reboot or a change of machine counts as elapsed time", () => {
     const machine = onTrial(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.bootId = "second";
@@ -101,7 +104,7 @@ describe("a wall clock that is set", () => {
     expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
   });
 
-  test("back while its machine boots is told by the dates that would be to come, and none waits for an hour", () => {
+  test("a backward clock step across a reboot is detected from timestamps in the future, and does not delay a rollout", () => {
     const machine = onTrial(60_000);
     machine.bootId = "second";
     machine.step(-HOUR_MS);

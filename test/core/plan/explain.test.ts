@@ -1,4 +1,4 @@
-// What a service's explanation says of each node: for what runs, what waits, and what runs on every node.
+// Tests what `davit service explain` reports about each node, for running, waiting, global and co-located services.
 
 import { describe, expect, test } from "vitest";
 import { explainService, type ServiceExplanation } from "../../../src/core/plan/explain.ts";
@@ -15,8 +15,8 @@ function told({ nodes: list }: ServiceExplanation): readonly (readonly [string, 
   return list.map(({ node, tasks, rank, reason }) => [node.name, tasks, rank ?? reason]);
 }
 
-describe("an explanation", () => {
-  test("ranks the nodes for one more task as the planner then chooses", () => {
+describe("service explain", () => {
+  test("service explain ranks the nodes for one more task in the order that the planner then uses", () => {
     const world = nodes(3);
     world.deploy("web", replicated(4), placing({}, { cpus: 0.5 }));
     world.run(3_000);
@@ -32,7 +32,7 @@ describe("an explanation", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("is about the first task that waits, with all reasons by frequency", () => {
+  test("service explain describes the first waiting task and lists the reason for every node", () => {
     const world = nodes(2, (at) => ({ disk: at === 1 ? "ssd" : "hdd" }));
     const onSsd = placing(
       { constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] },
@@ -51,7 +51,7 @@ describe("an explanation", () => {
     ]);
   });
 
-  test("of a service on every node asks each node for its own task", () => {
+  test("service explain checks each node for its own task of a global service", () => {
     const world = nodes(3);
     world.deploy("agent", { kind: "global" }, placing({}));
     world.run(3_000);
@@ -64,7 +64,7 @@ describe("an explanation", () => {
     ]);
   });
 
-  test("follows the partner's slot of a task that is to be with another", () => {
+  test("service explain shows that a co-located task can only use its partner's node", () => {
     const world = nodes(2);
     world.deploy("db", replicated(1), placing({}));
     world.run(3_000);

@@ -1,5 +1,5 @@
-// Whole stories as the planner tells them, compared with files that a person can read. A change of them is a change of behaviour: read
-// the difference, then `npx bun --bun run vitest run -u test/core/plan/golden.test.ts`.
+// Compares the planner's steps in whole scenarios with readable golden files. A difference means that behaviour has
+// changed: review it, then run `npx bun --bun run vitest run -u test/core/plan/golden.test.ts`.
 
 import { expect, test } from "vitest";
 import { rebalance } from "../../../src/core/commands/rebalance.ts";
@@ -8,7 +8,7 @@ import { applyChanges } from "../../../src/core/model/world.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
-/** Three nodes with the shop on it: web, api on every node, store with its data. */
+/** Three nodes that run the shop stack: web, the global service api, and store with its volume. */
 class Telling {
   readonly model = new WorldModel("golden");
   readonly #lines: string[] = [];
@@ -39,7 +39,7 @@ class Telling {
     return this;
   }
 
-  /** Lets time pass and, once something was said, writes down what the planner does meanwhile. */
+  /** Advances time. After the first event was added to the transcript, it also records the planner's steps. */
   run(forMs: number): this {
     for (let passed = 0; passed < forMs; passed += 500) {
       const before = this.model.told.length;
@@ -58,19 +58,19 @@ class Telling {
   }
 }
 
-test("the plan of a deploy reads as written", async () => {
+test("the plan for a first deploy matches its golden file", async () => {
   const telling = new Telling().say("the shop is deployed on n1, n2 and n3").run(10_000);
   await expect(telling.text()).toMatchFileSnapshot("../../golden/deploy.txt");
 });
 
-test("the plan of a rolling update reads as written", async () => {
+test("the plan for a rolling update matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("web:v2, one at a time, the new one first");
   telling.web("web:v2", { order: "start-first" });
   await expect(telling.run(20_000).text()).toMatchFileSnapshot("../../golden/rolling-update.txt");
 });
 
-test("the plan of a failed update that goes back reads as written", async () => {
+test("the plan for a failed update with automatic rollback matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("web:v2 exits at once; its failure action is rollback");
   telling.model.broken.add("web:v2");
@@ -78,7 +78,7 @@ test("the plan of a failed update that goes back reads as written", async () => 
   await expect(telling.run(20_000).text()).toMatchFileSnapshot("../../golden/rollback.txt");
 });
 
-test("the plan for a node that is lost and comes back reads as written", async () => {
+test("the plan for a node that is lost and returns matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("n1 is lost");
   telling.model.lose(asId("n1"));
@@ -91,7 +91,7 @@ test("the plan for a node that is lost and comes back reads as written", async (
   await expect(telling.run(10_000).text()).toMatchFileSnapshot("../../golden/lost-node.txt");
 });
 
-test("the plan of draining a node reads as written", async () => {
+test("the plan for draining a node matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("n3 is drained");
   telling.model.availability(asId("n3"), "drain");
@@ -100,7 +100,7 @@ test("the plan of draining a node reads as written", async () => {
   await expect(telling.run(5_000).text()).toMatchFileSnapshot("../../golden/drain.txt");
 });
 
-test("the plan of a stack with an order, changed together later, reads as written", async () => {
+test("the plan for deploying and updating services with depends_on matches its golden file", async () => {
   const telling = new Telling();
   const { model } = telling;
   const deploy = (image: string): void => {
@@ -121,7 +121,7 @@ test("the plan of a stack with an order, changed together later, reads as writte
   await expect(telling.run(10_000).text()).toMatchFileSnapshot("../../golden/order.txt");
 });
 
-test("the plan of a rebalance after a node joined reads as written", async () => {
+test("the plan for a rebalance after a node joined matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   const { model } = telling;
   model.scale("shop_web", 6);
@@ -137,7 +137,7 @@ test("the plan of a rebalance after a node joined reads as written", async () =>
   await expect(telling.run(10_000).text()).toMatchFileSnapshot("../../golden/rebalance.txt");
 });
 
-test("the plan of a canary update that somebody promotes reads as written", async () => {
+test("the plan for a manually promoted canary update matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("web:v2, a canary of weight 10 first, until it is promoted");
   telling.web("web:v2", {
@@ -150,7 +150,7 @@ test("the plan of a canary update that somebody promotes reads as written", asyn
   await expect(telling.run(20_000).text()).toMatchFileSnapshot("../../golden/canary.txt");
 });
 
-test("the plan of a blue-green update that goes back while the old set is kept reads as written", async () => {
+test("the plan for a blue-green update that is rolled back while the old tasks are kept matches its golden file", async () => {
   const telling = new Telling().run(10_000);
   telling.say("web:v2 as a whole set beside web:v1, which is kept for ten minutes");
   telling.web("web:v2", { strategy: { kind: "blue-green", holdMs: 0, keepMs: 600_000 } });

@@ -1,4 +1,5 @@
-// What must hold at every step of every plan, whatever happens around it; the tests of random worlds check it after each step.
+// Defines the invariants that must hold at every step of every plan. The tests with random scenarios check them after
+// each step.
 
 import { expect } from "vitest";
 import { isLost } from "../../../src/core/facts/nodes.ts";
@@ -15,22 +16,25 @@ import { describeStep, type Step } from "../../../src/core/plan/step.ts";
 import { hasNothingToLose, isOnlyPrepared, placeTakenBy, reservedCpus } from "../../fakes/preparation.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 
-/** Fails with a sentence unless something holds; the sentence is made only then. */
+/** Fails with a message unless the condition holds. The message is only built on failure. */
 export function assertThat(holds: boolean, sentence: () => string): void {
   if (!holds) expect.fail(sentence());
 }
 
-/** Watches one world. `check` is called with each step before it takes effect, `checkState` whenever the world is at rest. */
+/**
+ * Checks one simulated cluster. `check` is called with each step before it is applied, and `checkState` whenever
+ * planning has reached a steady state.
+ */
 export class Invariants {
   readonly #model: WorldModel;
-  /** `<service>/<version>/<force>` of changes that failed, until a user asks for that version again. */
+  /** The key `<service>/<version>/<force>` of each failed update, kept until a user requests that version again. */
   readonly #failed = new Set<string>();
 
   constructor(model: WorldModel) {
     this.#model = model;
   }
 
-  /** A user decided anew about a service: what failed before is forgiven. */
+  /** Clears the recorded failures of a service, after a user has changed or resumed it. */
   forgive(serviceId: string): void {
     for (const key of this.#failed) if (key.startsWith(`${serviceId}/`)) this.#failed.delete(key);
   }
@@ -91,13 +95,13 @@ export class Invariants {
     return `${describeStep(step, this.#model.state)}\nafter ${this.#model.told.slice(-15).join("\n      ")}`;
   }
 
-  /** S11 */
+  /** S11: a failed version starts no more tasks. */
   #failedVersionStartsNothing(step: Step, task: Task): void {
     const key = `${task.serviceId}/${task.specVersion}/${task.force}`;
     assertThat(!this.#failed.has(key), () => `a failed version starts a task: ${this.#tell(step)}`);
   }
 
-  /** S13, and the pinned half of S12 */
+  /** S13, and the part of S12 about pinned volumes: a task is only placed on an eligible node. */
   #placedRightly(step: Step, task: Task, nodeId: NodeId): void {
     const { state, presence } = this.#model;
     const node = state.node.get(nodeId);
@@ -129,7 +133,10 @@ export class Invariants {
     assertThat(maxPerNode === 0 || mine < maxPerNode, () => `more than may be on a node: ${this.#tell(step)}`);
   }
 
-  /** Of two services that must be with each other one begins, where the other has no task to join, and its own tasks stay together. */
+  /**
+   * If two services require affinity to each other, one may start while the other has no task yet. Its own tasks must
+   * stay on one node.
+   */
   #comesFirst(task: Task, nodeId: NodeId, { name }: ServiceSpec, other: string): boolean {
     const { state } = this.#model;
     const specs = [...state.service.values()].flatMap(
@@ -147,7 +154,10 @@ export class Invariants {
     return wantsBack && nodesOf(other).length === 0 && (mine.length === 0 || mine.includes(nodeId));
   }
 
-  /** What the tasks on a node run that are not ending, and whose service was not removed, but for one of them. */
+  /**
+   * Returns the specifications of the tasks on a node, without `except`, tasks that are stopping, and tasks of removed
+   * services.
+   */
   #companyOn(nodeId: NodeId, except: Task, counts: (task: Task) => boolean = () => true): readonly ServiceSpec[] {
     const { state } = this.#model;
     return [...state.task.values()]
@@ -159,7 +169,7 @@ export class Invariants {
   #slotsOf(service: Service): readonly (readonly Task[])[] {
     const tasks = [...this.#model.state.task.values()].filter((task) => task.serviceId === service.id);
     const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
-    // a global service does not wait for a node that is down
+    // A global service does not wait for a node that is down.
     const world = this.#model.world();
     const nodeOf = (task: Task): NodeId | undefined => task.onlyNode ?? task.nodeId;
     const isCounted = (id: NodeId | undefined): boolean => id !== undefined && !isLost(world, id);
@@ -174,7 +184,7 @@ export class Invariants {
     return this.#model.state.rollout.get(service.id)?.state === "rolling_back" ? spec?.rollback : spec?.update;
   }
 
-  /** S8, for the stops that a rollout decides */
+  /** S8: enough tasks stay healthy when a rollout stops one. */
   #enoughStayHealthy(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
     const task = this.#model.state.task.get(step.taskId);
     const service = task === undefined ? undefined : this.#model.state.service.get(task.serviceId);
@@ -185,7 +195,8 @@ export class Invariants {
     const slots = this.#slotsOf(service);
     const left = slots.filter((slot) => slot.some((other) => other.id !== task.id && isHealthy(world, other))).length;
     const before = slots.filter((slot) => slot.some((other) => isHealthy(world, other))).length;
-    // failures that the policy or a user's resume bears count as if they were healthy, else nothing would go on
+    // Failures that the policy tolerates, or that a user ignored by resuming, count as healthy. Otherwise the rollout
+    // could not continue.
     const failed = this.#model.state.rollout.get(service.id)?.failedTaskIds ?? [];
     const isBorne = (slot: readonly Task[]): boolean =>
       slot.some((other) => failed.includes(other.id)) && !slot.some((other) => isHealthy(world, other));
@@ -194,7 +205,7 @@ export class Invariants {
     assertThat(isEnough, () => `${left} of ${slots.length} stay healthy: ${this.#tell(step)}`);
   }
 
-  /** S9 */
+  /** S9: no more slots are updated at once than the parallelism allows. */
   #atMostParallelism(step: Step, task: Task): void {
     const service = this.#model.state.service.get(task.serviceId);
     if (service === undefined || !task.desiredReason.startsWith("updates from")) return;
@@ -213,7 +224,7 @@ export class Invariants {
     assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#tell(step)}`);
   }
 
-  /** S9, where the new task is prepared: the change begins with the old one's end */
+  /** S9 for a prepared task: the slot's update begins when the old task is stopped. */
   #takesItsTurn(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
     const { state } = this.#model;
     const task = state.task.get(step.taskId);
@@ -228,7 +239,7 @@ export class Invariants {
     assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#tell(step)}`);
   }
 
-  /** S12: what a prepared task replaces has stopped, or its node is lost */
+  /** S12: a prepared task starts only after its predecessor has stopped or the predecessor's node is lost. */
   #startsAlone(step: Extract<Step, { kind: "start" }>): void {
     const { state } = this.#model;
     const task = state.task.get(step.taskId);
@@ -237,7 +248,10 @@ export class Invariants {
     assertThat(hasStopped, () => `it starts beside the task that it replaces: ${this.#tell(step)}`);
   }
 
-  /** S12: an agent knows only of its own tasks, and only those that stop for good make room */
+  /**
+   * S12: a task may only wait for tasks that are on its own node, since an agent sees no others, and that are stopping
+   * permanently.
+   */
   #followsStopping(step: Extract<Step, { kind: "start" }>, after: readonly TaskId[]): void {
     const { state } = this.#model;
     const nodeId = state.task.get(step.taskId)?.nodeId;
@@ -259,7 +273,7 @@ export class Invariants {
       other.createdAtMs >= (this.#model.state.rollout.get(service.id)?.startedAtMs ?? 0) &&
       other.desiredReason.startsWith("updates from") &&
       !isOnLostNode(world, other);
-    // what failed, and is borne or forgiven, holds nobody up
+    // A failed task that is tolerated or ignored does not block other slots.
     const isDecided = (other: Task): boolean =>
       isHealthy(world, other) || hasFailed(this.#model.state.taskStatus.get(other.id));
     return this.#slotsOf(service).filter(
@@ -268,7 +282,7 @@ export class Invariants {
     ).length;
   }
 
-  /** S15 */
+  /** S15: a healthy task is removed from the routes before it is stopped. */
   #outOfTheRoutes(step: Extract<Step, { kind: "stop" }>): void {
     const { state, nowMs, progress } = this.#model;
     const world = this.#model.world();
@@ -289,7 +303,7 @@ export class Invariants {
     }
   }
 
-  /** S12, and that no address is given twice */
+  /** Checks S12, and that no address is assigned twice. */
   checkState(): void {
     const { state } = this.#model;
     const placed = [...state.task.values()].filter((task) => task.nodeId !== undefined && !isOver(state, task));

@@ -1,4 +1,5 @@
-// A host that shuts down: what can run elsewhere moves there first, all at once, and the host is told when it may go down.
+// Tests the shutdown of a host. Tasks that can run elsewhere move first, all at once, and the host is notified when it
+// may shut down.
 
 import { describe, expect, test } from "vitest";
 import { leavingTasks } from "../../../src/core/plan/moves.ts";
@@ -6,7 +7,7 @@ import { isHealthy } from "../../../src/core/facts/tasks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
 import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 
-/** Names of tasks that a host waits for, and of those that stop with it. */
+/** Returns the names of the tasks that a host waits for (`moving`) and of those that stop with it (`staying`). */
 function leaving(
   world: WorldModel,
   name: string,
@@ -17,7 +18,7 @@ function leaving(
   return { moving: named(moving), staying: named(staying) };
 }
 
-/** Time goes by until the host waits for nothing. Gives how long, in milliseconds. */
+/** Advances time until the host waits for no task. Returns the elapsed milliseconds. */
 function untilFree(world: WorldModel, name: string, each: () => void = () => undefined): number {
   const startMs = world.nowMs;
   world.rest();
@@ -28,8 +29,8 @@ function untilFree(world: WorldModel, name: string, each: () => void = () => und
   return world.nowMs - startMs;
 }
 
-describe("a host that shuts down", () => {
-  test("waits until all that can run elsewhere does, and no service has a healthy task less meanwhile", () => {
+describe("host shutdown", () => {
+  test("a host that shuts down waits until its movable tasks run elsewhere, and no service has fewer healthy tasks meanwhile", () => {
     const world = nodes(3);
     world.deploy("web", replicated(6), template({ settleMs: 3_000 }));
     world.deploy("one", replicated(1), template({ image: "one:v1" }));
@@ -46,13 +47,13 @@ describe("a host that shuts down", () => {
       }
     });
     expect(fewest).toEqual({ web: 6, one: 1 });
-    // all at once, though updates change one task at a time
+    // All tasks move at once, although updates replace one task at a time.
     expect(tookMs).toBeLessThan(2 * 3_000);
     expect([...placesOf(world, "web"), ...placesOf(world, "one")]).not.toContain("n1");
     expectRest(world);
   });
 
-  test("during a drain moves its remaining tasks at once", () => {
+  test("a host that shuts down during a drain moves all its remaining tasks at once", () => {
     const world = nodes(1);
     world.deploy("web", replicated(3), template({ settleMs: 3_000 }));
     world.run(20_000);
@@ -67,7 +68,7 @@ describe("a host that shuts down", () => {
     expectRest(world);
   });
 
-  test("waits neither for tasks whose data it has, nor for those that are one to a node, nor for what fits nowhere else", () => {
+  test("a host that shuts down does not wait for tasks with local data, global tasks, or tasks that fit nowhere else", () => {
     const world = nodes(2, (at) => (at === 1 ? { disk: "ssd" } : {}));
     world.volume("data");
     const onSsd = { constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] } as const;
@@ -79,12 +80,12 @@ describe("a host that shuts down", () => {
     world.leaving.add(nodeId("n1"));
     world.run(10_000);
     expect(leaving(world, "n1")).toEqual({ moving: [], staying: ["agent.0", "fast.1", "store.1"] });
-    // they are to run there when the host is back, with or without a coordinator
+    // The tasks must run there again when the host is back, with or without a coordinator.
     expect([...world.state.task.values()]).toEqual(before);
     expectRest(world);
   });
 
-  test("gets nothing new, also no task of a service with one on each node", () => {
+  test("a host that is shutting down gets no new tasks, not even those of a global service", () => {
     const world = nodes(2);
     world.leaving.add(nodeId("n1"));
     world.deploy("web", replicated(2), template());
@@ -97,7 +98,7 @@ describe("a host that shuts down", () => {
     expect(placesOf(world, "agent")).toEqual(["n1", "n2"]);
   });
 
-  test("does not wait for a task whose replacement fails, and that goes on until the end", () => {
+  test("a host that shuts down does not wait for a task whose replacement fails, and that task keeps running", () => {
     const world = nodes(2);
     world.deploy("web", replicated(2), template());
     world.run(10_000);
@@ -108,7 +109,7 @@ describe("a host that shuts down", () => {
     expect(placesOf(world, "web")).toEqual(["n1", "n2"]);
   });
 
-  test("that is off before all has moved is like a lost one: what is on its way goes on, and nothing is made twice", () => {
+  test("a host that powers off before its tasks have moved is treated as lost, and no task is replaced twice", () => {
     const world = nodes(2);
     world.deploy("web", replicated(2), template({ settleMs: 10_000 }));
     world.run(30_000);

@@ -1,4 +1,5 @@
-// Tasks that move without a new version: drains within the update's limits and with a deadline, and rebalances.
+// Tests tasks that move without a new version: drains, which respect the update limits and an optional deadline, and
+// rebalances.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -20,7 +21,10 @@ function rebalanced(world: WorldModel): Pick<RebalanceView, "moves" | "stays"> {
   return outcome.result;
 }
 
-/** The fewest healthy tasks, and the most tasks that had neither ended nor were healthy, while time goes by. */
+/**
+ * Advances time. Returns the lowest number of healthy tasks and the highest number of live but unhealthy tasks seen
+ * meanwhile.
+ */
 function watched(world: WorldModel, name: string, forMs: number): { fewest: number; most: number } {
   const seen = { fewest: Number.POSITIVE_INFINITY, most: 0 };
   world.run(forMs, () => {
@@ -34,7 +38,7 @@ function watched(world: WorldModel, name: string, forMs: number): { fewest: numb
 }
 
 describe("draining", () => {
-  test("moves as many tasks of a service at once as its updates may change, and says why the others stay", () => {
+  test("a drain moves as many tasks of a service at once as its update parallelism allows, and reports why the others wait", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(5), template(), { parallelism: 2 });
@@ -54,7 +58,7 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("keeps a task until its replacement works, though that had to wait for nodes to connect", () => {
+  test("a drain keeps a task until its replacement is healthy, even if the replacement had to wait for nodes to connect", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(1), template());
@@ -72,7 +76,7 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("is not held up by a replacement that does not work: what works stays, what does not goes on", () => {
+  test("a failing replacement does not block a drain: the old tasks keep running while all replacements retry", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(3), template());
@@ -88,13 +92,13 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("is not held up by a slot of which the newer task finds no node and the older one works", () => {
+  test("a drain is not blocked by a slot whose older task is healthy and whose newer task has no node", () => {
     const world = nodes(2);
     world.deploy("web", replicated(4), placing({ maxPerNode: 2 }), { order: "start-first" });
     world.run(10_000);
     world.lose(nodeId("n2"));
     world.run(2_000);
-    // those of n2 have no place but that of their own node; back there, both of each slot are there until one is chosen
+    // The replacements for n2's tasks fit only on n2. When it returns, each slot has both tasks until one is chosen.
     world.comeBack(nodeId("n2"));
     world.node("n3");
     world.availability(nodeId("n3"), "pause");
@@ -106,7 +110,7 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("with a deadline keeps what fits nowhere until then, and ends it then, with what has no working replacement", () => {
+  test("a drain with a deadline keeps tasks that fit nowhere else until the deadline, and then stops them", () => {
     const world = nodes(2, (at) => (at === 1 ? { disk: "ssd" } : {}));
     const onSsd = placing({ constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] });
     world.deploy("store", replicated(2), onSsd);
@@ -125,7 +129,7 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("waits for a slot of which the older task leaves with its node's time and the newer one has to go on", () => {
+  test("a drain does not move another slot while the replacement of a task stopped by a drain deadline is not yet healthy", () => {
     const world = nodes(2);
     world.deploy("web", replicated(3), template({ settleMs: 20_000 }));
     world.run(90_000);
@@ -147,7 +151,7 @@ describe("draining", () => {
     expect(world.live("web").filter(({ slot }) => slot === staying.slot)).toHaveLength(1);
   });
 
-  test("without a deadline ends what fits nowhere, one after the other", () => {
+  test("a drain without a deadline stops tasks that fit nowhere else", () => {
     const world = nodes(1);
     world.deploy("web", replicated(3), template());
     world.run(10_000);
@@ -157,7 +161,7 @@ describe("draining", () => {
     expectRest(world);
   });
 
-  test("a node that is activated again keeps what has not moved yet", () => {
+  test("a draining node that is activated again keeps the tasks that have not moved yet", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(4), template({ settleMs: 5_000 }));
@@ -184,7 +188,7 @@ describe("a rebalance", () => {
     return world;
   }
 
-  test("moves one task after the other to the node that the plan says, never below health, and then finds nothing", () => {
+  test("a rebalance moves tasks one at a time to the planned nodes without reducing healthy tasks, and a second rebalance moves nothing", () => {
     const world = crowded();
     const { moves } = rebalanced(world);
     expect(moves.map(({ task, from, to, why }) => [task, from, to, why])).toEqual([
@@ -203,7 +207,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("evens out services of one task over a node that joined", () => {
+  test("a rebalance spreads single-task services over a node that has joined", () => {
     const world = nodes(1);
     for (const name of ["a", "b", "c", "d"]) world.deploy(name, replicated(1), template());
     world.run(10_000);
@@ -214,7 +218,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("says why it leaves services alone: data, writers, followers, changes, illness", () => {
+  test("a rebalance reports why it skips services that have a local volume, are co-located, or are being updated", () => {
     const world = nodes(2);
     world.volume("data");
     world.availability(nodeId("n2"), "pause");
@@ -232,7 +236,7 @@ describe("a rebalance", () => {
     });
   });
 
-  test("leaves a task where it is when the other one does not work, and does not try it again", () => {
+  test("a rebalance leaves a task in place when its replacement fails, and does not retry the move", () => {
     const world = crowded();
     rebalanced(world);
     world.broken.add("web:v1");
@@ -243,7 +247,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("leaves a task where it is when the other one does its work and ends", () => {
+  test("a rebalance leaves a task in place when its replacement completes and exits", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(2), template({ restart: UNTIL_DONE }));
@@ -259,7 +263,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("drops moves when the node would not take them any more, and when an update overtakes it", () => {
+  test("a rebalance cancels its moves when the target node is no longer eligible or the service is updated", () => {
     const world = crowded();
     rebalanced(world);
     world.availability(nodeId("n2"), "pause");
@@ -275,7 +279,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("keeps moves to a node that has not been heard yet, as after a new start of the coordinator", () => {
+  test("a rebalance keeps its moves while the target node has not connected yet, as after a coordinator restart", () => {
     const world = crowded();
     rebalanced(world);
     for (const name of ["n1", "n2"]) world.presence.delete(nodeId(name));
@@ -287,7 +291,7 @@ describe("a rebalance", () => {
     expectRest(world);
   });
 
-  test("whatever runs where: health holds at each step, it comes to rest, and soon another one finds nothing", () => {
+  test("for any placement, a rebalance never reduces healthy tasks, reaches a steady state, and finds no more moves after a few rounds", () => {
     const service = fc.record({
       replicas: fc.integer({ min: 1, max: 6 }),
       cpus: fc.constantFrom(0, 0.5, 1),
@@ -315,7 +319,7 @@ describe("a rebalance", () => {
             });
           });
           expectRest(world);
-          // where nodes are full one move makes room for the next
+          // On full nodes, one move frees the resources for the next.
           let again = rebalanced(world).moves;
           for (let round = 0; round < 3 && again.length > 0; round++) {
             world.run(40_000);

@@ -1,4 +1,5 @@
-// What happens to tasks when nodes go, come back, are silent, drained or removed; each test ends with a plan that has nothing left to do.
+// Tests what happens to tasks when nodes are lost, return, are silent, are drained or are removed. Most tests end by
+// checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
@@ -26,14 +27,14 @@ function silence(world: WorldModel): void {
   for (const id of [N1, N2, N3]) world.presence.set(id, "silent");
 }
 
-describe("a coordinator that starts", () => {
-  test("touches nothing while no node has answered yet", () => {
+describe("coordinator start", () => {
+  test("after a coordinator start, the planner changes nothing until a node has answered", () => {
     const world = running();
     silence(world);
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not take a node that was lost before for one that is back", () => {
+  test("after a coordinator start, a node that was lost before is not treated as having returned", () => {
     const world = running();
     world.lose(N2);
     world.run(3_000);
@@ -45,7 +46,7 @@ describe("a coordinator that starts", () => {
     expect(world.live("web").map((task) => task.id)).toEqual(live);
   });
 
-  test("does not end what is to move while the nodes that could take it are silent", () => {
+  test("a drain stops no task while the nodes that could run its replacement are silent", () => {
     const world = running();
     world.availability(N1, "drain");
     silence(world);
@@ -61,7 +62,7 @@ describe("a coordinator that starts", () => {
 });
 
 describe("suspended failover", () => {
-  test("while it is shut no lost node's task is replaced; when it opens they are", () => {
+  test("tasks of a lost node are not replaced while failover is suspended, and are replaced when it resumes", () => {
     const world = running();
     world.failoverSuspended = true;
     world.lose(N2);
@@ -74,7 +75,7 @@ describe("suspended failover", () => {
   });
 });
 
-describe("stopping by choice", () => {
+describe("planned task stops", () => {
   function withRoutes(): WorldModel {
     const world = running();
     world.routesGeneration = 7;
@@ -84,7 +85,7 @@ describe("stopping by choice", () => {
     return world;
   }
 
-  test("waits until every node has applied routes without the task", () => {
+  test("a task that is scaled away stops only after every node has applied routes without it", () => {
     const world = withRoutes();
     expect(world.tasks("web").filter((task) => task.withdrawal !== undefined)).toHaveLength(1);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -96,7 +97,7 @@ describe("stopping by choice", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("does not wait for a lost node, nor longer than ten seconds for any, and wakes up for that", () => {
+  test("a task that is scaled away waits at most ten seconds for nodes to apply routes, and the planner sets a timer for that", () => {
     const world = withRoutes();
     expect(world.wakeAtMs).toBe(world.nowMs + 10_000);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -109,7 +110,7 @@ describe("stopping by choice", () => {
 });
 
 describe("nodes", () => {
-  test("a node confirmed dead loses its tasks for good, at once", () => {
+  test("the tasks of a node that is confirmed dead are replaced immediately and permanently", () => {
     const world = running();
     world.lose(N2);
     const record = world.state.node.get(N2);
@@ -121,7 +122,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a removed node leaves no task behind", () => {
+  test("all tasks of a removed node are replaced on other nodes", () => {
     const world = running();
     world.state.node.delete(N3);
     world.state.nodeStatus.delete(N3);
@@ -132,7 +133,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task whose node lost the label that it asks for moves, start-first", () => {
+  test("a task whose node loses a required label is moved, and its replacement starts first", () => {
     const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
     const world = running(template({ placement: { constraints, spreadOver: [], maxPerNode: 0, platforms: [] } }));
     const record = world.state.node.get(N1);
@@ -143,7 +144,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a paused node keeps what it has and gets nothing new", () => {
+  test("a paused node keeps its tasks and gets no new ones", () => {
     const world = running();
     world.availability(N1, "pause");
     world.scale("web", 6);
@@ -153,7 +154,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("draining ends even what fits nowhere else, which then says why it waits", () => {
+  test("a drain stops a task that fits nowhere else, and its replacement reports why it waits", () => {
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
     const world = running(template({ ports }));
     world.availability(N1, "drain");
@@ -165,7 +166,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a drained node's data stays where it is, and its task says so", () => {
+  test("a task whose volume is on a drained node waits with that reason, and runs there again when the node is activated", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);
     world.volume("data");
@@ -181,7 +182,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a service that is removed while a node is away goes from there when it is back", () => {
+  test("the task of a service that was removed while its node was lost is deleted when the node returns", () => {
     const world = running();
     world.lose(N2);
     world.state.service.delete("web");
@@ -196,7 +197,7 @@ describe("nodes", () => {
 });
 
 describe("restart policies", () => {
-  test("a task that may not be restarted is left as it ended", () => {
+  test("a failed task with restart condition none is not replaced", () => {
     const restart = { condition: "none", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
     const world = running(template({ restart }));
     const [task] = world.live("web");
@@ -207,7 +208,7 @@ describe("restart policies", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task that completed too often under condition any gets another place", () => {
+  test("a completed task with restart condition any is replaced when its attempts are exhausted", () => {
     const world = running();
     const [task] = world.live("web");
     if (task === undefined) expect.fail("no task");
@@ -220,7 +221,7 @@ describe("restart policies", () => {
 });
 
 describe("a slot whose old version never worked", () => {
-  test("is emptied of all of it, on a draining node too, once a newer version works", () => {
+  test("all tasks of a version that never worked are removed once a newer version works, also on a draining node", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.broken.add("bad");
@@ -240,8 +241,8 @@ describe("a slot whose old version never worked", () => {
   });
 });
 
-describe("a node that comes back", () => {
-  test("keeps no replacement of a task that did its work while its node was away", () => {
+describe("a lost node that returns", () => {
+  test("a replacement is removed when the original task turns out to have completed while its node was lost", () => {
     const one = { kind: "replicated", replicas: 1 } as const;
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);
@@ -260,8 +261,8 @@ describe("a node that comes back", () => {
   });
 });
 
-describe("a slot whose working task is on a draining node", () => {
-  test("loses the failed tasks of newer versions first, and then moves", () => {
+describe("a slot whose healthy task is on a draining node", () => {
+  test("a drain during a failing update removes the failed task and moves the working version to another node", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;
@@ -279,7 +280,7 @@ describe("a slot whose working task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("is emptied once the replacement has done its work", () => {
+  test("a task on a draining node is stopped once its replacement has completed", () => {
     const world = running(template({ restart: UNTIL_DONE }));
     world.availability(N1, "drain");
     world.rest();
@@ -292,7 +293,7 @@ describe("a slot whose working task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("is left by a version that a halted rollout began, where the one before works beside it", () => {
+  test("a new task of a paused rollout is removed from a draining node without replacement if the old task still runs", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;
@@ -311,7 +312,7 @@ describe("a slot whose working task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("moves though it was only made anew by force, and the one that it replaces goes", () => {
+  test("a task created by a forced restart moves off a draining node, and the task that it replaces is stopped", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.deploy("web", { kind: "replicated", replicas: 1 }, template(), { order: "start-first" });

@@ -1,4 +1,5 @@
-// What the planner does to a small world, rule by rule; each test ends with a plan that has nothing left to do.
+// Tests the planner's basic rules, one by one, on a small cluster. Many tests end by checking that planning again
+// changes nothing.
 
 import { describe, expect, test } from "vitest";
 import { template, WorldModel } from "../../fakes/world-model.ts";
@@ -12,7 +13,7 @@ function threeNodes(): WorldModel {
 const three = { kind: "replicated", replicas: 3 } as const;
 
 describe("replicated services", () => {
-  test("replicas spread over the nodes, one address each, and planning again changes nothing", () => {
+  test("replicas are spread over the nodes with one address each, and planning again changes nothing", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -26,7 +27,7 @@ describe("replicated services", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a lost node's tasks run elsewhere, those of healthy nodes are not touched, and the original goes after a minute", () => {
+  test("a lost node's tasks are replaced elsewhere, other tasks are untouched, and the originals are given up after a minute", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -42,7 +43,7 @@ describe("replicated services", () => {
     expect(world.live("web").filter((task) => task.nodeId === "n2")).toEqual([]);
   });
 
-  test("when a node comes back soon the original stays and its replacement ends", () => {
+  test("when a lost node returns soon, its original task stays and the replacement is stopped", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -78,7 +79,7 @@ describe("replicated services", () => {
     expect(world.running("store")).toEqual([]);
   });
 
-  test("what fits nowhere says why, by frequency, and is placed when a node gets what it asks for", () => {
+  test("a task that fits on no node reports the reasons by frequency, and is placed when a matching node joins", () => {
     const world = threeNodes();
     world.availability(world.node("n3"), "drain");
     world.deploy(
@@ -100,7 +101,7 @@ describe("replicated services", () => {
     expect(world.running("web").map((task) => task.nodeId)).toEqual(["n9"]);
   });
 
-  test("a fixed host port goes to one task a node, and never where something else listens", () => {
+  test("a task with a fixed host port is not placed on a node where another process listens on that port", () => {
     const world = threeNodes();
     const ports = [{ target: 22, published: { from: 22, to: 22 }, protocol: "tcp", mode: "host" }] as const;
     world.deploy("web", { kind: "replicated", replicas: 1 }, template({ ports }));
@@ -108,7 +109,7 @@ describe("replicated services", () => {
     expect(world.live("web")[0]?.waiting).toBe("3 nodes have port 22/tcp taken by something outside davit");
   });
 
-  test("draining a node moves its tasks without going below the wanted number", () => {
+  test("draining a node moves its tasks without dropping below the desired number of replicas", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -118,7 +119,7 @@ describe("replicated services", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("scaling down ends the highest slots, scaling up fills them again", () => {
+  test("scaling down stops the highest slots, and scaling up fills them again", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(5_000);
@@ -135,7 +136,7 @@ describe("replicated services", () => {
     ).toEqual([1, 2, 3, 4]);
   });
 
-  test("exhausted tasks are replaced later and later, on other nodes first, so that nothing spins", () => {
+  test("tasks that exhaust their retries are replaced with growing backoff, preferably on other nodes", () => {
     const world = threeNodes();
     world.broken.add("web:v1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -152,7 +153,7 @@ describe("replicated services", () => {
 });
 
 describe("global services", () => {
-  test("every eligible node has one task, a new node gets one, a drained one loses it", () => {
+  test("a global service has one task on every eligible node, including a new node and excluding a drained one", () => {
     const world = threeNodes();
     world.deploy("api", { kind: "global" }, template());
     world.run(5_000);
@@ -168,7 +169,7 @@ describe("global services", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a lost node's task is not replaced elsewhere and is adopted on return", () => {
+  test("a global service's task on a lost node is not replaced elsewhere, and is kept when the node returns", () => {
     const world = threeNodes();
     world.deploy("api", { kind: "global" }, template());
     world.run(10_000);
@@ -202,7 +203,7 @@ describe("rollouts", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("start-first never goes below the wanted number", () => {
+  test("a start-first update never drops below the desired number of replicas", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -211,7 +212,7 @@ describe("rollouts", () => {
     expect(world.running("web").map((task) => task.specVersion)).toEqual([2, 2, 2]);
   });
 
-  test("a failing version pauses the rollout with the reason, the rest keeps running", () => {
+  test("a failing version pauses the rollout with the reason, and the remaining old tasks keep running", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -224,7 +225,7 @@ describe("rollouts", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("with failure action rollback the last stable version comes back by itself and stays", () => {
+  test("with the failure action rollback, a failing update automatically returns to the last stable version", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -236,7 +237,7 @@ describe("rollouts", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the same template under a new version touches no task", () => {
+  test("a new version with an unchanged task template replaces no task", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -246,7 +247,7 @@ describe("rollouts", () => {
     expect(world.live("web").map((task) => task.id)).toEqual(before);
   });
 
-  test("a failure while watching triggers the failure action, one after the monitor time does not", () => {
+  test("a task failure during the monitor period triggers the rollout's failure action", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -263,7 +264,7 @@ describe("rollouts", () => {
     expect(world.state.rollout.get("web")?.state).toBe("rolled_back");
   });
 
-  test("a delay separates batches", () => {
+  test("a rollout waits for the update delay between batches", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -274,7 +275,7 @@ describe("rollouts", () => {
     expect(world.running("web").map((task) => task.specVersion)).toEqual([2, 2, 2]);
   });
 
-  test("stop-first with a volume starts the new task only when the old has ended", () => {
+  test("an update of a service with a volume stops the old task before it starts the new one, even with start-first", () => {
     const world = threeNodes();
     world.volume("data");
     world.deploy("store", { kind: "replicated", replicas: 1 }, template({ volume: "data" }));
@@ -288,7 +289,7 @@ describe("rollouts", () => {
 });
 
 describe("removal", () => {
-  test("a removed service ends its tasks and leaves no trace", () => {
+  test("removing a service stops its tasks and deletes all its records", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(5_000);
@@ -300,7 +301,7 @@ describe("removal", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("five ended tasks are kept a slot", () => {
+  test("the history keeps five stopped tasks per slot", () => {
     const world = threeNodes();
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
     world.run(5_000);

@@ -1,5 +1,6 @@
-// Random worlds: nodes come and go, images break, users change their minds. Whatever happens, every step keeps the invariants; and
-// once nothing happens any more, everything converges, and planning again changes nothing.
+// Tests the planner with random scenarios in which nodes are lost and return, images break, and users deploy changes.
+// Every step must keep the invariants. When the events stop, all services must converge and planning again must change
+// nothing.
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -10,7 +11,7 @@ import type { WorldModel } from "../../fakes/world-model.ts";
 import { assertThat } from "./invariants.ts";
 import { anyEvent, Story, type StoryEvent } from "./story.ts";
 
-/** What is true once nothing happens any more. */
+/** Asserts the conditions that must hold after the events have stopped. */
 function assertConverged({ model }: Story): void {
   expect(model.plan()).toEqual([]);
   for (const task of model.state.task.values()) {
@@ -29,7 +30,8 @@ function assertServiceConverged(model: WorldModel, one: Service): void {
   const slots = [...Map.groupBy(live, (task) => task.onlyNode ?? task.slot).values()];
   const isWaiting = (task: Task): boolean => (task.waiting ?? "") !== "";
   const tell = (): string => `${one.name} (${state}): ${JSON.stringify(live)}\n${model.told.slice(-12).join("\n")}`;
-  // a version that failed after the switch gets no further task, and what is only kept for a way back is not made anew: the user decides
+  // A version that failed after the switch gets no further task, and old tasks that are only kept for a rollback are
+  // not recreated. The user must decide.
   const isUndecided = state === "paused" && model.state.rollout.get(one.id)?.paused?.from === "switched";
   if (one.mode.kind === "replicated" && !isUndecided)
     assertThat(slots.length === one.mode.replicas, () => `L1, slots: ${tell()}`);
@@ -59,7 +61,10 @@ const USUAL = {
   progressDeadlineMs: 30_000,
   strategy: undefined,
 } as const;
-/** On trial is what ran two changes ago, and of that a task is gone that the change between had not reached: it is not made again without end. */
+/**
+ * Regression: the canary has the template from two updates ago, and a task of that template, which the update in
+ * between had not reached, is gone. It must not be recreated endlessly.
+ */
 const BACK_ON_TRIAL: readonly StoryEvent[] = [
   { kind: "deploy", service: "api", image: 4, replicas: 1, shape: "plain", update: USUAL },
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "plain", update: { ...USUAL, parallelism: 1 } },
@@ -76,7 +81,10 @@ const BACK_ON_TRIAL: readonly StoryEvent[] = [
   { kind: "wait", steps: 1, ms: 200 },
 ];
 
-/** A node loses the label that the version on trial asks for, before anything of it is there: the switch does not wait for that node. */
+/**
+ * Regression: a node loses the label that the new blue-green version requires before it has a task of that version. The
+ * switch must not wait for that node.
+ */
 const UNLABELLED_ON_TRIAL: readonly StoryEvent[] = [
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "plain", update: USUAL },
   { kind: "restart" },
@@ -93,7 +101,10 @@ const UNLABELLED_ON_TRIAL: readonly StoryEvent[] = [
   { kind: "label", node: "n1" },
 ];
 
-/** All that is on trial is on one node, and that is lost: the trial waits for it, and is not over for want of anything to try. */
+/**
+ * Regression: all canaries are on one node, which is lost. The canary phase must wait for that node instead of ending
+ * because no canary is left.
+ */
 const LOST_ON_TRIAL: readonly StoryEvent[] = [
   { kind: "restart" },
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "onSsd", update: USUAL },
@@ -113,8 +124,8 @@ const LOST_ON_TRIAL: readonly StoryEvent[] = [
 
 const RUNS = Number(process.env["PLANNER_RUNS"] ?? 200);
 
-describe("random worlds", () => {
-  test("every step keeps the invariants, and all converges once faults stop", () => {
+describe("random scenarios", () => {
+  test("in random scenarios, every planner step keeps the invariants and all services converge once the faults stop", () => {
     fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 40, size: "max" }), (events) => {
         const story = new Story();

@@ -1,5 +1,5 @@
-// Random worlds: what may happen to one, and how it is told to the model. After each event time goes on a little, the planner plans
-// until nothing is left, every step is checked, and the agents work.
+// Defines the events of random scenarios and applies them to the cluster model. After each event, time advances a
+// little, the planner runs until it has no more steps, every step is checked, and the agents do their work.
 
 import fc from "fast-check";
 import { expect } from "vitest";
@@ -16,19 +16,19 @@ import { TrialInvariants } from "./trial-invariants.ts";
 const NODES = ["n1", "n2", "n3", "n4"] as const;
 const SERVICES = ["web", "api", "store"] as const;
 
-/** What a version asks for besides its image. */
+/** The settings of a version other than its image. */
 const SHAPES = {
   plain: () => ({}),
   hostPort: () => ({ ports: hostPorts(8080, 8080) }),
   hostPorts: () => ({ ports: hostPorts(8080, 8082) }),
   onSsd: () => placed({ constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] }),
   heavy: () => sized(0, 1.5),
-  // the same as each other and as plain but for their size: changed in place
+  // These differ from each other and from `plain` only in their resources, so they are resized in place.
   small: () => sized(1, 0.5),
   large: () => sized(2, 1),
   apart: (service) => placed({ antiAffinity: [{ service: otherThan(service), required: true }] }),
   beside: (service) => placed({ affinity: [{ service: otherThan(service), required: true }] }),
-  // two that follow each other are refused before they come here
+  // Only `web` is co-located, because validation rejects two services that are co-located with each other.
   follows: (service) => (service === "web" ? placed({ with: "store" }) : {}),
   oneToANode: () => placed({ maxPerNode: 1 }),
   packed: () => placed({ strategy: "binpack" }),
@@ -90,7 +90,7 @@ const update = fc.record({
   ),
   progressDeadlineMs: fc.constantFrom(30_000, 600_000),
 });
-/** Anything that may happen. */
+/** Generates any scenario event. */
 export const anyEvent: fc.Arbitrary<StoryEvent> = fc.oneof(
   {
     weight: 5,
@@ -190,13 +190,15 @@ function otherThan(name: string): string {
   return name === "web" ? "api" : "web";
 }
 
-/** What could not run beside itself takes no strategy: that is refused before it comes here. */
+/**
+ * Drops the strategy of a service that cannot run two versions at once, because validation rejects that combination.
+ */
 function policyOf({ service: name, shape, update: { strategy, ...rest } }: Deploy): Partial<UpdatePolicy> {
   const isOneOnly = name === "store" || (name === "api" && shape === "hostPort");
   return { ...rest, ...(strategy === undefined || isOneOnly ? {} : { strategy }) };
 }
 
-/** One world, and all that is told to it. */
+/** One simulated cluster to which events are applied while the invariants are checked. */
 export class Story {
   readonly model = new WorldModel("random");
   readonly invariants = new Invariants(this.model);
@@ -212,7 +214,8 @@ export class Story {
     const { model } = this;
     switch (event.kind) {
       case "deploy":
-        // the model names services by their names: what is left of a removed one must not be taken for the new one's
+        // The model uses service names as IDs, so the remaining tasks of a removed service would be mistaken for those
+        // of the new one.
         if (!model.state.service.has(event.service) && model.tasks(event.service).length > 0) return;
         this.invariants.forgive(event.service);
         model.deploy(event.service, modeOf(event), templateOf(event), policyOf(event));
@@ -244,7 +247,7 @@ export class Story {
         model.failoverSuspended = !model.failoverSuspended;
         break;
       case "restart":
-        // a coordinator that starts knows of no contact yet
+        // A coordinator that has just started has no contact with any node.
         for (const id of model.state.node.keys()) model.presence.set(asId<"node">(id), "silent");
         break;
       case "routes":
@@ -339,7 +342,10 @@ export class Story {
         model.progress.set(id, { routesApplied: model.routesGeneration, workApplied: 0 });
   }
 
-  /** Faults stop: nodes answer, images work, routes are applied. Time goes on only where the planner asked for it. */
+  /**
+   * Ends all faults: nodes answer, images work and routes are applied. Then runs until the cluster converges, skipping
+   * ahead only to times that the planner requested.
+   */
   heal(): void {
     const { model } = this;
     model.failoverSuspended = false;

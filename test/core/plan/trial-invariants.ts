@@ -1,6 +1,7 @@
-// What must hold while a change is on trial or has switched, at every step of every plan. S8: no more new tasks than were asked for. S10: nothing
-// old goes for the update before the promotion, and nothing promotes itself before all new tasks were healthy for long enough. One set alone
-// serves in a blue-green change, and no way back starts anything while the old set is whole.
+// Defines the invariants of canary and blue-green rollouts, checked at every step of every plan. S8: there are no more
+// new tasks than requested. S10: no old task is stopped for the update before the promotion, and an automatic promotion
+// requires that all new tasks were healthy for long enough. In a blue-green update only one set of tasks serves, and a
+// rollback starts no task while the old set is complete.
 
 import { expect } from "vitest";
 import { isLost } from "../../../src/core/facts/nodes.ts";
@@ -14,7 +15,7 @@ import type { WorldModel } from "../../fakes/world-model.ts";
 
 export class TrialInvariants {
   readonly #model: WorldModel;
-  /** By service and version: since when all its tasks on trial have been healthy. */
+  /** The time since which all new tasks have been healthy, by service and version. */
   readonly #healthySince = new Map<string, number>();
 
   constructor(model: WorldModel) {
@@ -26,7 +27,7 @@ export class TrialInvariants {
     if (step.kind === "rollout") this.#isPromotedInTime(step, step.rollout);
   }
 
-  /** S8 at rest, and who serves. */
+  /** Checks S8 and the traffic weights in the steady state. */
   checkState(): void {
     for (const service of this.#model.state.service.values()) {
       const rollout = this.#rolloutOf(service.id);
@@ -55,7 +56,7 @@ export class TrialInvariants {
     if (!isTrue) expect.fail(`${sentence()}\nafter ${this.#model.told.slice(-15).join("\n      ")}`);
   }
 
-  /** The rollout to what the service should be now. */
+  /** Returns the rollout whose target is the service's current version. */
   #rolloutOf(id: string): Rollout | undefined {
     const rollout = this.#model.state.rollout.get(id);
     const service = this.#model.state.service.get(id);
@@ -88,7 +89,10 @@ export class TrialInvariants {
     );
   }
 
-  /** Slots that should have a task on trial, and those that have one; a global service has as many slots as nodes at the most. */
+  /**
+   * Returns how many slots should have a new task and how many have one. A global service has at most one slot per
+   * node.
+   */
   #counts(service: Service, strategy: UpdateStrategy, fresh: readonly Task[]): { wanted: number; filled: number } {
     const world = this.#model.world();
     const isCounted = (task: Task): boolean => task.onlyNode === undefined || !isLost(world, task.onlyNode);
@@ -103,11 +107,11 @@ export class TrialInvariants {
     return { wanted: Math.min(total, share), filled };
   }
 
-  /** S10, first half */
+  /** S10, first half: no old task is stopped for the update before the promotion. */
   #oldStays(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
     const task = this.#model.state.task.get(step.taskId);
     const rollout = task === undefined ? undefined : this.#rolloutOf(task.serviceId);
-    // the second part of a stop was decided with the first
+    // The stop of a deregistered task was already decided, and checked, at its deregistration.
     if (task === undefined || rollout === undefined || task.withdrawal !== undefined) return;
     if (this.#isFresh(rollout, task)) return;
     const phase = rollout.paused?.from ?? rollout.state;
@@ -119,7 +123,7 @@ export class TrialInvariants {
     );
   }
 
-  /** S10, second half */
+  /** S10, second half: a rollout is not promoted too early. */
   #isPromotedInTime(step: Step, next: Rollout): void {
     const before = this.#rolloutOf(next.id);
     const service = this.#model.state.service.get(next.id);

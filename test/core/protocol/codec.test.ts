@@ -1,4 +1,5 @@
-// Frames on the wire: what was sent is what is read, and routes, which are put together from sections encoded before, are no exception.
+// Tests that frames decode to the values that were encoded. This includes routes frames, which are assembled from
+// sections that were encoded earlier.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -8,11 +9,11 @@ import type { RoutesFrame } from "../../../src/core/protocol/frames.ts";
 
 type Section = Routes["sections"][string];
 
-/** The wire carries a section whatever is in it. */
+/** The codec does not depend on the content of a section. */
 const anySection = fc.record({ hash: fc.string(), content: fc.jsonValue() }) as unknown as fc.Arbitrary<Section>;
 const position = { epoch: 3, generation: 17 };
 
-test("routes are read as they were sent, whatever their sections hold and however often a section was sent before", () => {
+test("a routes frame decodes to the value that was encoded, for any section content and for sections that were encoded before", () => {
   const anyPut = fc.dictionary(fc.string({ unit: "grapheme" }), anySection, { maxKeys: 4, noNullPrototype: true });
   const anyDelta = fc.record(
     {
@@ -29,7 +30,7 @@ test("routes are read as they were sent, whatever their sections hold and howeve
         const frame = { type: "routes" as const, delta: { ...position, ...delta } };
         return more === true ? { ...frame, more } : frame;
       });
-      // the second time with the same sections in frames of their own
+      // Send each frame a second time, as a new frame with the same sections.
       for (const frame of [...frames, ...frames.map((one) => ({ ...one, delta: { ...one.delta, generation: 18 } }))]) {
         const [read] = new FrameDecoder().push(encodeFrame(frame));
         expect(read).toEqual(JSON.parse(JSON.stringify(frame)));
@@ -38,7 +39,7 @@ test("routes are read as they were sent, whatever their sections hold and howeve
   );
 });
 
-test("routes without any section are a frame too", () => {
+test("a routes frame without sections is encoded and decoded correctly", () => {
   const frame: RoutesFrame = { type: "routes", delta: { ...position, put: {}, drop: [] } };
   expect(new FrameDecoder().push(encodeFrame(frame))).toEqual([frame]);
 });

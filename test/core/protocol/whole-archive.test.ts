@@ -1,4 +1,4 @@
-// An archive that is cut anywhere is recognised, however it comes.
+// Tests that a truncated or damaged tar archive is detected, regardless of how it is split into chunks.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -22,7 +22,7 @@ async function passed(bytes: Uint8Array, sizes: readonly number[]): Promise<Uint
 
 const CONTENT = tarOf("seq 300 > one; head -c 2048 /dev/zero > zeros; echo 1 > two", "-b 1 one zeros two");
 
-test("an archive passes unchanged in pieces of any size; without its end it is refused", async () => {
+test("a complete tar archive passes through unchanged in chunks of any size, and a truncated one is rejected", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
   await fc.assert(
     fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
@@ -33,15 +33,18 @@ test("an archive passes unchanged in pieces of any size; without its end it is r
   );
 });
 
-test("an archive that is cut off after a file of zeros is refused", async () => {
+test("a tar archive that is truncated after a file of zeros is rejected", async () => {
   await expect(passed(CONTENT.subarray(0, -2_048), [999])).rejects.toThrow("the tar archive is cut off");
 });
 
-test.each([0, 1])("an archive with a header that is overwritten with the byte %i is refused", async (byte) => {
-  await expect(passed(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999])).rejects.toThrow(
-    "is damaged",
-  );
-});
+test.each([0, 1])(
+  "a tar archive with a header that is overwritten with the byte %i is rejected as damaged",
+  async (byte) => {
+    await expect(passed(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999])).rejects.toThrow(
+      "is damaged",
+    );
+  },
+);
 
 async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefined> {
   let contents: ArchiveContents | undefined;
@@ -50,7 +53,7 @@ async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefi
 }
 
 test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "ustar"])(
-  "files are counted and a leading folder is found in the format %s",
+  "the files of a tar archive are counted and its leading folder is detected in the format %s",
   async (format) => {
     const files = `long=data/$(printf %090d 1)/$(printf %040d 2); mkdir -p $long; touch $long/é; seq 500 > data/a; ln data/a data/b; ln -s a data/c
       for at in $(seq 30); do echo x | dd of=data/sparse bs=16k seek=$at status=none; done`;
@@ -59,7 +62,7 @@ test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "
   },
 );
 
-test("a single file, or several folders, are no leading folder", async () => {
+test("a tar archive with a single file or with several top-level folders has no leading folder", async () => {
   expect(await contentsOf(tarOf("touch a", "a"))).toEqual({ files: 1 });
   expect(await contentsOf(tarOf("mkdir a b; touch a/1", "a b"))).toEqual({ files: 1 });
 });

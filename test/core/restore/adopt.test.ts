@@ -1,4 +1,5 @@
-// A coordinator starts from a backup, and the nodes run what came after it. Whatever that was: what runs goes on, and the planner comes to rest.
+// Tests a coordinator that starts from a backup while the nodes run a newer state. Running tasks must keep running, and
+// the planner must reach a steady state.
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
@@ -13,7 +14,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 import { Chance } from "../../sim/kernel/chance.ts";
 
-/** To look further: RESTORE_SEEDS=60. */
+/** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);
 const REPLICATED = (replicas: number) => ({ kind: "replicated", replicas }) as const;
 
@@ -23,7 +24,7 @@ function clusterOf(nodes: number): WorldModel {
   return world;
 }
 
-/** What the nodes of a cluster tell. */
+/** Returns the reports that the nodes of a cluster would send. */
 function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, HeldReport> {
   const tasks = [...state.task.values()];
   const mesh = meshRoutes(state);
@@ -50,7 +51,7 @@ function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<No
   );
 }
 
-/** A coordinator on the state of the backup, beside the nodes as they are. */
+/** Starts a coordinator from the backup and lets it adopt what the nodes currently run. */
 function restored(now: WorldModel, backup: State, silent: readonly string[] = []): Adoption & { world: WorldModel } {
   const adoption = adopt(backup, reportsOf(now.state, silent), commandContext(now.nowMs, "restore"));
   const world = new WorldModel("restored");
@@ -73,7 +74,7 @@ function runningIds(world: WorldModel): readonly string[] {
     .sort();
 }
 
-/** Lets time go by, and expects that none of the tasks that ran has ended. */
+/** Advances time and asserts that every task that was running still runs. */
 function expectUntouched(now: WorldModel, { world, notes }: ReturnType<typeof restored>): void {
   const before = runningIds(now);
   world.run(60_000);
@@ -85,7 +86,7 @@ function expectUntouched(now: WorldModel, { world, notes }: ReturnType<typeof re
 }
 
 describe("a coordinator that starts from a backup", () => {
-  test("changes nothing where the nodes run what the backup says", () => {
+  test("a restored coordinator changes nothing if the nodes run what the backup describes", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(4), template());
     now.run(20_000);
@@ -93,7 +94,7 @@ describe("a coordinator that starts from a backup", () => {
     expect({ changes, notes }).toEqual({ changes: [], notes: [] });
   });
 
-  test("takes over replicas that were added, with their number", () => {
+  test("a restored coordinator adopts replicas that were added after the backup, and updates the replica count", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(2), template());
     now.run(20_000);
@@ -108,7 +109,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(result.world.running("web")).toHaveLength(5);
   });
 
-  test("takes over a newer version, which the same file replaces no task of", () => {
+  test("a restored coordinator adopts a newer version with the same template hash, so redeploying its file replaces no task", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(3), template());
     now.run(20_000);
@@ -123,7 +124,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(version?.templateHash).toBe(now.state.serviceVersion.get("web/2")?.templateHash);
   });
 
-  test("replaces nothing when the update was half done", () => {
+  test("a restored coordinator replaces no task of an update that was half finished", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(4), template());
     now.run(20_000);
@@ -135,7 +136,7 @@ describe("a coordinator that starts from a backup", () => {
     expectUntouched(now, restored(now, backup));
   });
 
-  test("takes over a service that it does not know, keeps it where it is, and says how to remove it", () => {
+  test("a restored coordinator adopts an unknown service with its tasks and address, and says how to remove it", () => {
     const now = clusterOf(3);
     const backup = copyState(now.state);
     now.deploy("web", REPLICATED(2), template());
@@ -150,7 +151,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(result.world.state.service.get("web")?.address).toBe("10.210.224.7");
   });
 
-  test("does not start a task on old data when a volume has moved", () => {
+  test("a restored coordinator does not start a task on stale data if its volume moved after the backup", () => {
     const now = clusterOf(2);
     now.volume("data");
     now.deploy("db", REPLICATED(1), template({ volume: "data" }));
@@ -167,7 +168,7 @@ describe("a coordinator that starts from a backup", () => {
     expectUntouched(now, result);
   });
 
-  test("gives the next task of each slot its own values and volume, and not those of another", () => {
+  test("a restored coordinator recovers the placeholders and per-replica volumes of an adopted service, not the values of one slot", () => {
     const now = clusterOf(2);
     const written = template();
     const { container } = written;
@@ -187,7 +188,7 @@ describe("a coordinator that starts from a backup", () => {
     expect([...state.volume.values()].map(({ name }) => name).toSorted()).toEqual(["data", "data.1", "data.2"]);
   });
 
-  test("lets a job that runs end, and starts no run twice", () => {
+  test("a restored coordinator lets a running job continue and does not start its run twice", () => {
     const now = clusterOf(2);
     const until = { restart: { condition: "on-failure", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } } as const;
     now.deploy(
@@ -202,7 +203,7 @@ describe("a coordinator that starts from a backup", () => {
     expect([...result.world.state.run.values()]).toHaveLength(1);
   });
 
-  test("says which nodes joined or were removed since", () => {
+  test("a restored coordinator reports the nodes that joined or were removed after the backup", () => {
     const now = clusterOf(2);
     const backup = copyState(now.state);
     now.node("n3");
@@ -215,7 +216,7 @@ describe("a coordinator that starts from a backup", () => {
   });
 });
 
-test("one node alone changes nothing about services elsewhere", () => {
+test("a restored coordinator ignores routes from a single node that contradict the other nodes", () => {
   const now = clusterOf(3);
   now.deploy("web", REPLICATED(3), template());
   now.run(20_000);
@@ -228,7 +229,7 @@ test("one node alone changes nothing about services elsewhere", () => {
   expect(adopt(backup, reports, commandContext(now.nowMs, "restore")).notes).toEqual([]);
 });
 
-test("whatever happened after the backup, no running task ends", () => {
+test("a restored coordinator stops no running task, whatever random changes happened after the backup", () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const chance = new Chance(`restore-${seed}`);
     const now = clusterOf(4);

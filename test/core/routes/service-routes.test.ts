@@ -1,4 +1,5 @@
-// Which tasks are endpoints, and in which standing; what else a service's section says.
+// Tests a service's section of the routes: which tasks are endpoints, their state (`standing`: in, waiting or out), and
+// the section's other fields.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -26,8 +27,8 @@ function standings(world: WorldModel): readonly string[] {
   return routesOf(world)?.endpoints.map((endpoint) => `${endpoint.slot} ${endpoint.standing}`) ?? [];
 }
 
-describe("the standing of an endpoint", () => {
-  test("is in while its agent finds it running and healthy, and waiting else", () => {
+describe("endpoint state", () => {
+  test("an endpoint is 'in' while its task is running and healthy, and 'waiting' otherwise", () => {
     const world = running(2);
     expect(standings(world)).toEqual(["1 in", "2 in"]);
     const [first, second] = world.tasks("web");
@@ -36,7 +37,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 waiting"]);
   });
 
-  test("is waiting before the first verdict, though it runs", () => {
+  test("the endpoint of a running task is 'waiting' until its first health result", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -47,7 +48,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 waiting"]);
   });
 
-  test("is out once it is withdrawn, and it is listed until its container has ended", () => {
+  test("an endpoint is 'out' once its task is deregistered, and stays listed until the container has stopped", () => {
     const world = running(1);
     world.routesGeneration = 5;
     world.scale("web", 0);
@@ -62,7 +63,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual([]);
   });
 
-  test("is waiting while its node is lost, and in again with it", () => {
+  test("an endpoint is 'waiting' while its node is lost, and 'in' again when the node returns", () => {
     const world = running(2);
     const lost = world.tasks("web")[0]?.nodeId ?? asId<"node">("");
     world.lose(lost);
@@ -71,7 +72,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
-  test("stays in on lost nodes while no task is ready elsewhere, but only if the task was ready when last heard", () => {
+  test("an endpoint on a lost node stays 'in' if it was last reported ready and no task is ready elsewhere", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.status(second?.id ?? asId(""), { healthy: false });
@@ -82,7 +83,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 in"]);
   });
 
-  test("does not stay in when its container had ended, or was to stop, before its node was lost", () => {
+  test("an endpoint on a lost node is not 'in' if its task had already failed or been deregistered", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.status(first?.id ?? asId(""), { state: "failed", attempt: 1 });
@@ -91,7 +92,7 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 out"]);
   });
 
-  test("stays in beside a ready task that gets no connections yet", () => {
+  test("an endpoint on a lost node stays 'in' if the only other ready task has weight 0", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.state.task.set(second?.id ?? "", { ...present(second), weight: 0 });
@@ -99,13 +100,13 @@ describe("the standing of an endpoint", () => {
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
-  test("ends with its node's removal", () => {
+  test("an endpoint is dropped when its node is removed", () => {
     const world = running(2);
     world.state.node.delete(world.tasks("web")[0]?.nodeId ?? "");
     expect(standings(world)).toEqual(["2 in"]);
   });
 
-  test("of a job's task is out from the beginning: it is a member of its networks only", () => {
+  test("the endpoint of a job task is always 'out', but the job is still a member of its networks", () => {
     const world = new WorldModel();
     world.node("n1");
     const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -117,8 +118,8 @@ describe("the standing of an endpoint", () => {
   });
 });
 
-describe("a service's section", () => {
-  test("tells named ports, inside the container, each name once for a protocol", () => {
+describe("the routes section of a service", () => {
+  test("a service's routes list its named container ports, with each name once per protocol", () => {
     const port = (target: number, protocol: "tcp" | "udp", ...names: readonly string[]) =>
       ({ target, published: { from: target, to: target }, protocol, mode: "ingress", names }) as const;
     const ports = [port(80, "tcp", "web", "http"), port(81, "tcp", "http"), port(53, "udp", "web")];
@@ -129,7 +130,7 @@ describe("a service's section", () => {
     ]);
   });
 
-  test("names networks of every version that still has tasks", () => {
+  test("a service's routes list the networks of every version that still has tasks", () => {
     const on = (...networks: readonly string[]) =>
       template({
         image: networks.join("+"),
@@ -145,7 +146,7 @@ describe("a service's section", () => {
     ]);
   });
 
-  test("stays until the last task of a removed service is over, without an address", () => {
+  test("the routes of a removed service remain, without its address, until its last task has stopped", () => {
     const world = running(1);
     const service = world.state.service.get("web");
     if (service !== undefined) world.state.service.set("web", { ...service, address: "10.210.224.1" });
@@ -159,7 +160,7 @@ describe("a service's section", () => {
     expect(routesOf(world)).toBeUndefined();
   });
 
-  test("is not there for what runs in the node's own network", () => {
+  test("a service with network mode host has no routes section", () => {
     const from = template();
     const world = running(1, { ...from, container: { ...from.container, networkMode: "host" } });
     expect(world.running("web")).toHaveLength(1);
@@ -167,13 +168,13 @@ describe("a service's section", () => {
   });
 });
 
-describe("more names", () => {
+describe("additional DNS names", () => {
   const withHostname = (hostname: string): ServiceRoutes["names"] => {
     const from = template();
     return routesOf(running(1, { ...from, container: { ...from.container, hostname } }))?.names;
   };
 
-  test("are the host name of the containers, unless it has a dot or differs from task to task", () => {
+  test("a container's host name becomes an additional name of the service, unless it contains a dot or differs per task", () => {
     expect(withHostname("foo")).toEqual(["foo"]);
     expect(withHostname("shop.example.com")).toBeUndefined();
     expect(withHostname("web-{{.Task.Slot}}")).toBeUndefined();

@@ -1,4 +1,5 @@
-// The history of usage: what was recorded comes back at its time, whatever gaps and clocks do, in a limited space.
+// Tests the usage history. Recorded values are returned at the right time despite gaps and clock changes, and the
+// history's size is bounded.
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -14,7 +15,7 @@ function usageOf(cpuCores: number, services: readonly string[] = ["web"]): Usage
   return { at: "", nodes, services: used, tasks: [], missing: [] };
 }
 
-test("each step has the mean of the minutes that were recorded in it, and null without any", () => {
+test("each step of the usage history is the mean of its recorded minutes, or null if it has none", () => {
   const gap = fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 1_600 }));
   const entries = fc.array(fc.tuple(gap, fc.nat(64)), { maxLength: 30 });
   fc.assert(
@@ -22,7 +23,7 @@ test("each step has the mean of the minutes that were recorded in it, and null w
       const history = emptyHistory();
       let now = START;
       const recorded = given.map(([minutes, value]) => {
-        // multiples of 60 have whole means
+        // Multiples of 60 have integer means.
         record(history, (now += minutes), usageOf(value * 60), always);
         return { minute: now, value: value * 60 };
       });
@@ -38,20 +39,20 @@ test("each step has the mean of the minutes that were recorded in it, and null w
   );
 });
 
-test("after the clock was set back, recording goes on and earlier minutes keep their time", () => {
+test("after the clock is set back, the usage history keeps recording and earlier minutes keep their time", () => {
   const history = emptyHistory();
   for (const minute of [1, 2, 3, 4, 5]) record(history, START + minute, usageOf(minute), always);
   record(history, START + 3, usageOf(9), always);
   expect(historyView(history, "web", START + 5, 360).cpuCores).toEqual([null, 1, 2, 9, null, null]);
 });
 
-test("the whole cluster has the resources of its nodes and the requests of its services", () => {
+test("the usage history of the whole cluster sums the resources of its nodes and the requests of its services", () => {
   const history = emptyHistory();
   record(history, START, usageOf(0.25, ["web", "api"]), always);
   expect(historyView(history, WHOLE_CLUSTER, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
 });
 
-test("the history stays under 10 MB with any number of services, and removed ones make room", () => {
+test("the usage history stays under 10 MB with any number of services, and drops removed services", () => {
   const history = emptyHistory();
   const names = Array.from({ length: MAX_SERIES + 100 }, (_, number) => `s${number}`);
   record(history, START, usageOf(1, names), always);

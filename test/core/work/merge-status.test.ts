@@ -1,4 +1,4 @@
-// Which of two reports about one task is the newer, however late or often they come.
+// Tests which of two status reports about a task wins, even if reports arrive late or repeatedly.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -14,19 +14,19 @@ const base: TaskStatus = {
   exhausted: false,
 };
 
-describe("of two reports", () => {
-  test("the later attempt counts, and within it the later state", () => {
+describe("merging of task status reports", () => {
+  test("the status report with the later attempt wins, and within an attempt the one with the later state", () => {
     expect(mergeStatus(base, { ...base, attempt: 1, state: "failed" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, state: "starting" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, attempt: 3, state: "preparing" })?.attempt).toBe(3);
     expect(mergeStatus(base, { ...base, state: "failed" })?.state).toBe("failed");
   });
 
-  test("the same one twice is no news", () => {
+  test("a repeated status report changes nothing", () => {
     expect(mergeStatus(base, { ...base })).toBeUndefined();
   });
 
-  test("one from an agent that lost its memory says that no attempt follows, though it tells the end otherwise", () => {
+  test("a shutdown report from an agent that lost its state marks a failed task as exhausted but keeps its failure", () => {
     const failed: TaskStatus = { ...base, state: "failed", exitCode: 2, reason: "exit code 2" };
     const told = mergeStatus(failed, { ...base, state: "shutdown", exhausted: true });
     expect(told).toEqual({ ...failed, exhausted: true });

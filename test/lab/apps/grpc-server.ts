@@ -1,4 +1,4 @@
-// The talker's gRPC server: one call of each kind, and an end that lets streams end.
+// Implements the gRPC server of the talker test app: one method of each call type, and a graceful shutdown.
 
 import {
   Metadata,
@@ -13,7 +13,10 @@ import { TALKER } from "./grpc-service.ts";
 
 const TICK_MS = 50;
 
-/** Listens without TLS; gives the way to end it: no new calls, endless streams end in good order, and it resolves once all have. */
+/**
+ * Listens without TLS and returns a shutdown function. That function refuses new calls, ends endless streams cleanly,
+ * and resolves when all calls have ended.
+ */
 export function serveGrpc(port: number, version: string, host: string): () => Promise<void> {
   const server = new Server();
   const ending = new AbortController();

@@ -1,4 +1,5 @@
-// A gRPC service with one call of each kind, as both ends of a lab test have it: messages are bytes, so no schema is compiled.
+// Defines a gRPC service with one method of each call type, shared by the client and the server in lab tests. Messages
+// are raw bytes, so no schema has to be compiled.
 
 import type { MethodDefinition } from "@grpc/grpc-js";
 
@@ -18,10 +19,13 @@ function method(name: string, kind: Kind): MethodDefinition<string, string> {
 }
 
 export const TALKER = {
-  /** Answers with the version and what was said; trailers name the container. A request of a number waits as many milliseconds. */
+  /**
+   * Responds with the version and the request text; a trailer names the container. A numeric request delays the
+   * response by that number of milliseconds.
+   */
   say: method("Say", { requestStream: false, responseStream: false }),
-  /** So many answers, or, of 0, one every 50 ms until the server is to end. */
+  /** Streams the requested number of responses. For 0, it sends one every 50 ms until the server shuts down. */
   count: method("Count", { requestStream: false, responseStream: true }),
-  /** Answers each message with itself. */
+  /** Echoes each message. */
   chat: method("Chat", { requestStream: true, responseStream: true }),
 } as const;

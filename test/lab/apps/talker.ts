@@ -1,5 +1,6 @@
-// The server that lab tests talk to, in an image of its own: keep-alive, WebSocket, uploads, HTTP/2 without TLS, an
-// echo over TLS of its own, gRPC, and an orderly end. It says who it is and whom it thinks it talks to.
+// Implements "talker", the test server that lab tests run in a container. It supports keep-alive, WebSocket, uploads,
+// HTTP/2 without TLS, a TLS echo, gRPC and graceful shutdown. Responses identify the server and the client as the
+// server sees it.
 
 import { createServer } from "node:http2";
 import { hostname } from "node:os";
@@ -9,7 +10,7 @@ import { newAuthority, newCertificate, newKey } from "../../../src/certificates/
 
 const version = process.env["TALKER_VERSION"] ?? "none";
 const port = Number(process.env["TALKER_PORT"] ?? "8080");
-/** When somebody asked this server first: its own probe. Unix ms. */
+/** Time of the first request, which is the server's own probe, in Unix milliseconds. */
 let askedFirstMs: number | undefined;
 
 function told(headers: (name: string) => string | null | undefined, path: string, peer: string | undefined): string {
@@ -62,7 +63,7 @@ const streams = createServer((request, response) => {
 });
 streams.listen(port + 1, "0.0.0.0");
 
-// TLS of its own, by a certificate that nobody else has
+// the TLS echo uses a certificate that only this process has
 const nowMs = Date.now();
 const [authorityKey, keyPem] = [newKey(), newKey()];
 const authority = { certificatePem: newAuthority("talker", authorityKey, nowMs, 86_400_000), keyPem: authorityKey };

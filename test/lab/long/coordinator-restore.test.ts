@@ -1,4 +1,5 @@
-// The coordinator is lost, and comes back from a backup or from the copy on a node: every command of docs/backup.md, on real hosts. No container restarts.
+// Tests restoring a lost coordinator from a backup file or from a node's state backup. Runs every command of
+// docs/backup.md on real hosts and checks that no container restarts.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,7 +18,7 @@ const DATA = "/var/lib/davit-coordinator";
 const START = "{ systemctl reset-failed davit; systemctl restart davit; }";
 let recoveryKey = "";
 
-/** A command on the coordinator's machine, as root. */
+/** Runs a command as root on the coordinator's host. */
 const onFirst = (command: string): Promise<string> => lab.on("n1", command);
 
 beforeAll(async () => {
@@ -40,7 +41,7 @@ async function deploy(stack: string, replicas: number): Promise<void> {
   await onFirst(`echo '${JSON.stringify(compose)}' | davit deploy -f - --name ${stack}`);
 }
 
-/** The containers of all services, by ID, with when they started. */
+/** Returns the ID and start time of every service container. */
 async function containers(): Promise<readonly string[]> {
   const lists = await Promise.all(
     NODES.map((node) =>
@@ -65,7 +66,7 @@ async function untilReady(nodes = nodesOfFirst): Promise<void> {
   );
 }
 
-test("a service is restored from a file on a new machine, and takes over what was deployed since", async () => {
+test("a coordinator restored from a backup file on a fresh installation adopts the services that were deployed after the backup", async () => {
   expect(recoveryKey).toMatch(/^(\w{5}-){4}\w{5}$/);
   await deploy("shop", 2);
   await onFirst("davit backup /root/davit.tar.gz");
@@ -75,7 +76,7 @@ test("a service is restored from a file on a new machine, and takes over what wa
   await untilReady();
   const before = await containers();
   expect(before).toHaveLength(4);
-  // what a new machine has after the installation
+  // recreate the state of a fresh installation on a new machine
   await onFirst("systemctl stop davit && rm -r /var/lib/davit-coordinator /etc/default/davit && /root/davit install");
   const startedMs = performance.now();
   const said = await onFirst("davit restore /root/davit.tar.gz --yes");
@@ -94,7 +95,7 @@ test("a service is restored from a file on a new machine, and takes over what wa
   expect(await containers()).toEqual(expect.arrayContaining([...before]));
 });
 
-test("a restore that is killed at any point is finished by the next one, and no container restarts", async () => {
+test("a restore that is killed at any point is finished by the next restore, and no container restarts", async () => {
   const before = await containers();
   const restore = "davit restore /root/davit.tar.gz --yes --force";
   for (const seconds of [0.3, 0.6, 0.9, 1.2, 1.6, 2])
@@ -105,7 +106,7 @@ test("a restore that is killed at any point is finished by the next one, and no 
   expect(await containers()).toEqual(before);
 });
 
-/** Starts the coordinator with data from before its last start, which the nodes refuse. */
+/** Starts the coordinator with data from before its last start, so that the nodes refuse it. */
 async function setBack(): Promise<void> {
   await onFirst(`systemctl stop davit && cp -a ${DATA} /root/snapshot && ${START}`);
   await untilReady();
@@ -120,7 +121,7 @@ async function startRefused(): Promise<void> {
   await waitUntil("it is refused", 30_000, async () => (await refusals()) > before);
 }
 
-test("a coordinator that was set back to a snapshot is refused by the nodes, until davit restore makes them accept it", async () => {
+test("nodes refuse a coordinator that was reverted to a snapshot, until davit restore makes them accept it", async () => {
   const before = await containers();
   await setBack();
   await onFirst("davit restore --yes");
@@ -128,7 +129,7 @@ test("a coordinator that was set back to a snapshot is refused by the nodes, unt
   expect(await containers()).toEqual(before);
 });
 
-test("nodes also accept such a coordinator after epoch.json is removed by hand, and take new work from it", async () => {
+test("after epoch.json is removed by hand, nodes accept a coordinator that was reverted to a snapshot and run its new assignments", async () => {
   const before = await containers();
   await setBack();
   await onFirst("systemctl stop davit");
@@ -165,7 +166,7 @@ test("a coordinator whose write-ahead log is lost starts only with --accept-lost
   expect(await containers()).toEqual(before);
 });
 
-test("a node with the agent of the first release is taken over as well, with the user's SSH key", async () => {
+test("davit restore uses the user's SSH key to adopt a node that runs the agent of the first release", async () => {
   const runAgent = async (binary: string): Promise<void> => {
     await lab.on("n3", "systemctl stop davit-agent");
     await lab.copy(binary, "n3", AGENT_BINARY);
@@ -184,7 +185,7 @@ test("a node with the agent of the first release is taken over as well, with the
   expect(await containers()).toEqual(before);
 });
 
-test("a new installation becomes the lost service from the copy on a node", async () => {
+test("a fresh installation restores the lost coordinator from a node's state backup", async () => {
   const before = await containers();
   const node = `root@${lab.ip("n2")}`;
   expect(await onFirst("davit backup - | tar -tz")).toContain("secret.key");
@@ -195,7 +196,7 @@ test("a new installation becomes the lost service from the copy on a node", asyn
   expect(await containers()).toEqual(before);
 });
 
-test("a lost coordinator is rebuilt from the copy on a node, and the old one controls nothing any more", async () => {
+test("a coordinator started with --restore-from recovers from a node's state backup, and the nodes then refuse the old coordinator", async () => {
   const home = mkdtempSync(join(lab.directory, "home-"));
   const coordinator = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")), [
     "--listen",
@@ -204,7 +205,7 @@ test("a lost coordinator is rebuilt from the copy on a node, and the old one con
     `root@${lab.ip("n2")}`,
   ]);
   const before = await containers();
-  // in order, so that the newest changes are in the copies
+  // stop gracefully, so that the state backups contain the newest changes
   await onFirst("systemctl stop davit");
   const hostKey = (await lab.on("n2", "cat /etc/ssh/ssh_host_ed25519_key.pub")).split(" ").slice(0, 2).join(" ");
   mkdirSync(join(home, ".ssh"), { mode: 0o700 });

@@ -1,5 +1,5 @@
-// What happens to a cluster of three real hosts when something breaks: power, links, agents, engines, the coordinator itself. Each test
-// asks the engines, not davit, whether containers were touched; each leaves the cluster whole for the next.
+// Tests a cluster of three real hosts under failures of power, network links, agents, Docker and the coordinator. The
+// tests ask Docker, not davit, whether containers were restarted. Each test leaves the cluster healthy for the next.
 
 import { Database } from "bun:sqlite";
 import { cpSync, rmSync } from "node:fs";
@@ -13,7 +13,7 @@ import { LabStack, type ServiceText } from "../stack.ts";
 
 const lab = testLab();
 let cluster: Cluster;
-/** One task on each node: for tests of which nothing that runs may notice anything. */
+/** Has one task on each node, for tests in which running tasks must not be affected. */
 let steady: LabStack;
 
 beforeAll(async () => {
@@ -44,7 +44,7 @@ function steadyService(tag: string): ServiceText {
   return { image: steady.image(tag), stop_grace_period: "1s", deploy: { mode: "global" } };
 }
 
-/** The containers of the steady service, by node, once there is one on each. */
+/** Waits until the steady service has a container on each node, and returns them by node. */
 async function steadyContainers(): Promise<ReadonlyMap<string, readonly string[]>> {
   await steady.untilHealthy("web", cluster.nodes.length);
   return await steady.containers("web");
@@ -54,7 +54,7 @@ function without(containers: ReadonlyMap<string, readonly string[]>, node: strin
   return [...containers].flatMap(([name, ids]) => (name === node ? [] : ids));
 }
 
-/** Of the steady service: which try of which task runs where. */
+/** Returns the ID, node and attempt number of each task of the steady service. */
 async function attempts(): Promise<readonly string[]> {
   return (await steady.tasks("web")).map(({ id, node, attempt }) => `${id} ${node} ${attempt}`).sort();
 }
@@ -67,7 +67,9 @@ async function deployed(name: string, more: Readonly<Record<string, unknown>> = 
   return stack;
 }
 
-/** Drops packets inside a host, set from this machine, so that it works while the host cannot be reached. */
+/**
+ * Drops packets inside a host. The rules are set from this machine, so this also works while the host is unreachable.
+ */
 async function drop(host: string, ...rules: readonly string[]): Promise<void> {
   const chains = rules.map((rule, at) => `chain c${at} { type filter hook ${rule} }`);
   await inNetwork(host, `table ip testdrop {\n${chains.join("\n")}\n}\n`);
@@ -82,16 +84,16 @@ async function inNetwork(host: string, rules: string): Promise<void> {
   await mustRun(["nsenter", "-t", pid, "-n", "nft", "-f", "-"], { stdin: rules });
 }
 
-/** Nothing from this machine gets in; nothing to it gets out. */
+/** Rules that drop all packets from this machine and all packets to it. */
 const fromHere = () => `input priority 0; ip saddr ${lab.gateway} drop;`;
 const toHere = () => `output priority 0; ip daddr ${lab.gateway} drop;`;
 
-describe("a host is lost", () => {
+describe("loss of a host", () => {
   test.each([
     ["its power is pulled", () => lab.run("crash", "n2"), () => lab.start("n2")],
     ["its link is cut", () => lab.cut("n2", "all"), () => lab.heal()],
   ] as const)(
-    "%s: its tasks are made elsewhere within 8 s and run there, no container of a healthy host is touched, and on return nothing restarts that need not",
+    "a host is lost because %s: its tasks are replaced within 8 s, and containers on other hosts keep running, also after its return",
     async (_what, lose, bringBack) => {
       const stack = await deployed("lost");
       const before = await stack.containers("web");
@@ -101,7 +103,7 @@ describe("a host is lost", () => {
         return tasks.filter(({ node }) => node === "n1" || node === "n3").length === REPLICAS;
       });
       expect(remade).toBeLessThan(8_000);
-      // how fast an engine starts them is the machine's affair
+      // the limit excludes the container start, whose speed depends on the machine
       await stack.untilRunning("web", REPLICAS, 60_000, ["n1", "n3"]);
       const during = await stack.containers("web", ["n1", "n3"]);
       for (const node of ["n1", "n3"])
@@ -119,7 +121,7 @@ describe("a host is lost", () => {
     },
   );
 
-  test("a task whose volume is on the lost host waits and says so, is started nowhere else, and has its data on return", async () => {
+  test("a task whose volume is on a lost host waits with a reason, starts nowhere else, and has its data when the host returns", async () => {
     const stack = new LabStack(cluster, "keep");
     await stack.mustDeploy({ store: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
       "data",
@@ -142,7 +144,7 @@ describe("a host is lost", () => {
     await stack.remove();
   });
 
-  test("when most hosts vanish at once nothing is replaced, and confirming one dead replaces its tasks", async () => {
+  test("when most hosts become unreachable at once no task is replaced, until confirm-dead replaces the tasks of one host", async () => {
     const stack = await deployed("valve");
     const before = await stack.containers("web", ["n1"]);
     await lab.cut("n2", "all");
@@ -164,8 +166,8 @@ describe("a host is lost", () => {
   });
 });
 
-describe("a link is bad", () => {
-  test("a host that only another host reaches is connected through it, not lost, and keeps its tasks", async () => {
+describe("network faults", () => {
+  test("a node that is reachable only from other nodes is connected through one of them, is not lost, and keeps its tasks", async () => {
     const before = await steadyContainers();
     await drop("n2", fromHere(), toHere());
     for (let second = 0; second < 14; second++) {
@@ -178,7 +180,7 @@ describe("a link is bad", () => {
     expect(await steady.containers("web")).toEqual(before);
   });
 
-  test("a link that is cut in one direction only does not keep a lease alive", async () => {
+  test("a node that receives packets from the coordinator but cannot send any becomes lost, and its tasks are replaced", async () => {
     const stack = await deployed("oneway");
     await lab.cut("n2");
     await drop("n2", toHere());
@@ -191,7 +193,7 @@ describe("a link is bad", () => {
     await stack.remove();
   });
 
-  test("a link that loses a tenth of its packets loses no node", async () => {
+  test("a node with 5 percent packet loss is not marked as lost and keeps its containers", async () => {
     const before = await steadyContainers();
     await lab.loss("n3", 5);
     for (let second = 0; second < 15; second++) {
@@ -203,8 +205,8 @@ describe("a link is bad", () => {
   });
 });
 
-describe("something on a host dies", () => {
-  test("an agent that is killed comes back and adopts its containers without touching one", async () => {
+describe("process failures on a host", () => {
+  test("a killed agent restarts and adopts its containers without restarting any", async () => {
     const before = await steadyContainers();
     const attemptsBefore = await attempts();
     await lab.on("n2", "systemctl kill -s KILL davit-agent");
@@ -218,7 +220,7 @@ describe("something on a host dies", () => {
     expect(await attempts()).toEqual(attemptsBefore);
   });
 
-  test("an engine that is restarted has its tasks running again on the same node", async () => {
+  test("after Docker restarts, its tasks run again on the same node", async () => {
     await steadyContainers();
     const homes = (await steady.tasks("web")).map((task) => `${task.id} ${task.node}`).sort();
     await lab.on("n2", "systemctl restart docker");
@@ -229,7 +231,7 @@ describe("something on a host dies", () => {
     expect((await steady.tasks("web")).map((task) => `${task.id} ${task.node}`).sort()).toEqual(homes);
   });
 
-  test("an engine that hangs is reported, a task whose process is gone runs elsewhere, and the others stay", async () => {
+  test("a hanging Docker engine is reported, a task whose process died is replaced on another node, and the other tasks keep running", async () => {
     const before = await steadyContainers();
     const stack = await deployed("hang", { deploy: { replicas: 1 } });
     const [task] = await stack.tasks("web");
@@ -255,7 +257,7 @@ describe("something on a host dies", () => {
     await stack.remove();
   });
 
-  test("a container that somebody kills gets a new attempt on its node", async () => {
+  test("a task whose container is killed with docker kill gets a new attempt on the same node", async () => {
     await steadyContainers();
     const [task] = await steady.tasks("web");
     await lab.on(task?.node ?? "", `docker kill ${task?.containerId}`);
@@ -267,7 +269,7 @@ describe("something on a host dies", () => {
     expect((await steady.tasks("web")).length).toBe(cluster.nodes.length);
   });
 
-  test("a host that reboots while the coordinator is away starts its tasks by itself", async () => {
+  test("a host that reboots while the coordinator is down starts its tasks without the coordinator", async () => {
     const others = without(await steadyContainers(), "n2");
     await cluster.coordinator.stop();
     await lab.run("reboot", "n2");
@@ -279,8 +281,8 @@ describe("something on a host dies", () => {
   });
 });
 
-describe("the coordinator dies", () => {
-  test("its restart alone restarts nothing, replaces nothing", async () => {
+describe("coordinator failures", () => {
+  test("killing and restarting the coordinator restarts and replaces no container", async () => {
     const before = await steadyContainers();
     await cluster.coordinator.kill();
     await cluster.coordinator.start();
@@ -289,7 +291,7 @@ describe("the coordinator dies", () => {
     expect(await steady.containers("web")).toEqual(before);
   });
 
-  test("a rollout that it was killed in goes on after its return, and ends", async () => {
+  test("a rollout continues and completes after the coordinator is killed and restarted", async () => {
     const stack = await deployed("half", { environment: { WEB_START_DELAY: "1" } });
     const next = await stack.deploy(
       {
@@ -322,7 +324,7 @@ describe("the coordinator dies", () => {
     await stack.remove();
   });
 
-  test("an old copy of its data started beside the new is refused by the nodes and ends with forked_history", async () => {
+  test("a second coordinator started from an old copy of the data directory is refused by the nodes and exits with an error", async () => {
     const before = await steadyContainers();
     const copy = `${cluster.coordinator.dataDir}-copy`;
     await cluster.coordinator.stop();
@@ -338,12 +340,12 @@ describe("the coordinator dies", () => {
     expect(await steady.containers("web")).toEqual(before);
   });
 
-  test("a coordinator that is started from a backup takes over its nodes without touching a container", async () => {
+  test("a coordinator restored from a backup adopts its nodes without restarting a container", async () => {
     const before = await steadyContainers();
     const { dataDir } = cluster.coordinator;
     const file = `${dataDir}.tar.gz`;
     await cluster.coordinator.must(["backup", file]);
-    // nodes obey the newest start that they have seen, which is not in the backup
+    // restart, so that the nodes have accepted an epoch that is newer than the backup
     await cluster.coordinator.stop();
     await cluster.coordinator.start();
     await allReady();
@@ -360,8 +362,8 @@ describe("the coordinator dies", () => {
   });
 });
 
-describe("keys", () => {
-  test("a month-old signing key is replaced while everything runs: sessions go on, calls are signed anew, nothing restarts", async () => {
+describe("key rotation", () => {
+  test("a month-old signing key is rotated while tasks run: nodes stay connected, exec works, and no container restarts", async () => {
     const before = await steadyContainers();
     await cluster.coordinator.stop();
     const database = new Database(`${cluster.coordinator.dataDir}/davit.db`);
@@ -375,8 +377,8 @@ describe("keys", () => {
   });
 });
 
-describe("a node is removed", () => {
-  test("in the middle of a rollout: the rollout ends on the others, the host is cleaned, Docker stays, and it can join again", async () => {
+describe("node removal", () => {
+  test("removing a node during a rollout moves its tasks, cleans the host but keeps Docker, and the host can join again", async () => {
     const stack = await deployed("leave");
     await stack.deploy({ web: { image: stack.image("v2"), stop_grace_period: "1s", deploy: { replicas: REPLICAS } } }, [
       "--detach",

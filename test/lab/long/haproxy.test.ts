@@ -1,4 +1,5 @@
-// What the ingress assumes about HAProxy, tried with the versions of Debian 12 and 13. The task is a server of this test, which sees each connection.
+// Tests the ingress's assumptions about HAProxy with the versions in Debian 12 and 13. A server inside the test acts as
+// the task, so the test sees each connection.
 
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
@@ -20,7 +21,7 @@ beforeAll(async () => {
 });
 afterAll(() => lab.down());
 
-/** Starts a task, and a proxy for it that never closes an idle connection by itself. */
+/** Starts a stand-in task, and a proxy for it that never closes idle connections on its own. */
 async function start(host: string, onRequest: (socket: Socket) => void) {
   const task = createServer((socket) => socket.on("data", () => onRequest(socket)).on("error", () => socket.destroy()));
   await once(task.listen(0, lab.gateway), "listening");
@@ -42,7 +43,7 @@ async function start(host: string, onRequest: (socket: Socket) => void) {
   return { task, port };
 }
 
-describe.each(["n1", "n2"])("the HAProxy of %s", (host) => {
+describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
   function ask(command: string): Promise<string> {
     const socket = connect(ADMIN_PORT, lab.ip(host));
     socket.write(`${command}\n`);
@@ -52,7 +53,7 @@ describe.each(["n1", "n2"])("the HAProxy of %s", (host) => {
   const servers = async () => parseServers(await ask("show servers state"));
   const sweep = async () => planSweep(await servers(), parseConnections(await ask("show servers conn")));
 
-  test("finishes a request to a task that left, and is then made to close the connection", async () => {
+  test("HAProxy finishes a request to a deregistered task, and the sweep then closes the connection", async () => {
     const { promise: asked, resolve } = Promise.withResolvers<Socket>();
     await start(host, resolve);
     const answered = status();
@@ -68,7 +69,7 @@ describe.each(["n1", "n2"])("the HAProxy of %s", (host) => {
     });
   });
 
-  test("keeps a task that refused a hundred connections, and sends it the next request", async () => {
+  test("HAProxy keeps a task that refused a hundred connections, and sends it the next request", async () => {
     const { task, port } = await start(host, (socket) => socket.end(ANSWER));
     await waitUntil("the first check has passed", 20_000, async () => (await ask("show stat")).includes("L4OK"));
     await once(task.close(), "close");

@@ -1,5 +1,5 @@
-// The HTTP door on three real hosts: pages by HTTPS from certificates of the cluster's own authority and of a real ACME server, what routes may
-// ask for, updates under load that lose nothing, and what dies in the middle of it.
+// Tests the ingress proxy on three real hosts: HTTPS with certificates from the cluster's CA and from a real ACME
+// server, route options, updates under load without failed requests, and process failures.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -27,7 +27,7 @@ const acme = acmeServerOf(lab);
 const HEALTH = { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" };
 
 const SHOP = [{ host: "shop.test", port: 8080 }];
-/** Of an update: in its course, and before it. */
+/** Minimum number of requests per update, counted before and during it. */
 const REQUESTS = 10_000;
 const UPDATES = [
   { strategy: "rolling" },
@@ -86,8 +86,8 @@ async function until200(node: string, url: string, ...more: readonly string[]): 
   });
 }
 
-describe("pages", () => {
-  test("a page by HTTPS names the container and the client on every node, over HTTP/2, takes a large upload, and HTTP leads to it", async () => {
+describe("HTTPS and certificates", () => {
+  test("the ingress on every node serves HTTPS and HTTP/2, passes on the client address, accepts a large upload and redirects HTTP", async () => {
     const stack = new LabStack(cluster, "shop");
     await stack.mustDeploy({ web: service(SHOP) });
     await waitUntil("the certificate is there", 20_000, async () => (await routes())[0]?.certificate === "valid");
@@ -115,7 +115,7 @@ describe("pages", () => {
       ).toMatchObject({ received: UPLOAD_BYTES });
   });
 
-  test("the proxy itself takes the settings that the golden files have, and says which route a fault is of", async () => {
+  test("HAProxy accepts the golden config files, and a config error is attributed to the right backend", async () => {
     for (const name of ["haproxy.cfg", "haproxy-tcp.cfg"]) {
       const golden = readFileSync(join(import.meta.dirname, "..", "..", "golden", name), "utf8");
       const text = golden.replaceAll("/var/lib/davit/ingress", "/tmp/golden");
@@ -132,7 +132,7 @@ describe("pages", () => {
     expect(blameFor(said, broken, [])).toMatchObject({ kind: "backend", name });
   });
 
-  test("a public name gets its certificate from an ACME server, and a new one when asked", async () => {
+  test("a public host name gets a certificate from an ACME server, and renewing it fails no request", async () => {
     const stack = new LabStack(cluster, "acme");
     await stack.mustDeploy({ web: service([{ host: "acme.example.com", port: 8080 }]) });
     const certificate = async (): Promise<CertificateView | undefined> =>
@@ -155,8 +155,8 @@ describe("pages", () => {
   });
 });
 
-describe("what routes may ask for", () => {
-  test("WebSocket, sticky sessions, HTTP/2 to the container, TLS led by SNI, limits, users, headers and maintenance", async () => {
+describe("route options", () => {
+  test("ingress routes support WebSocket, sticky sessions, HTTP/2 backends, TLS passthrough, limits, basic auth, headers and maintenance mode", async () => {
     const stack = new LabStack(cluster, "opts");
     const hash = (await mustRun(["openssl", "passwd", "-6", "secret"])).replaceAll("$", "$$$$");
     await stack.mustDeploy({
@@ -184,7 +184,7 @@ describe("what routes may ask for", () => {
     expect((await asked("n1", "http://small.test/")) as unknown).toMatchObject({ extra: "50%" });
     expect(await status("http://small.test/", "-d", "x".repeat(2_000))).toBe("413");
     expect(await status("http://users.test/in/x")).toBe("401");
-    // spelt in another way it is the same path to most programs: nobody gets around the password so
+    // most applications treat these spellings as the same path, so they must require the password too
     for (const path of ["/%69n/x", "//in/x", "/i%6E%2Fx"]) {
       expect(await status(`http://users.test${path}`, "--path-as-is"), path).toBe("401");
     }
@@ -206,7 +206,7 @@ describe("what routes may ask for", () => {
     expect(await overTls(lab.ip("n2"), "db.test")).toMatch(/^talker\.test v1 [0-9a-f]+ hello$/);
     expect(await asked("n2", "https://shop.test/x", "-k")).toMatchObject({ client: lab.gateway, proto: "https" });
     expect(await status("http://db.test/")).toBe("404");
-    // who reaches the inner socket may say that it is anybody: only the proxy does
+    // a client of the inner socket can claim any source address, so only the proxy may connect to it
     expect(await lab.on("n2", "stat -c '%U %a' /run/davit-ingress/https.sock")).toBe("haproxy 600");
     const asNobody = "setpriv --reuid=65534 --regid=65534 --clear-groups curl -sk -m 5 --haproxy-protocol";
     const forged = `${asNobody} --unix-socket /run/davit-ingress/https.sock https://shop.test/; echo " $?"`;
@@ -229,7 +229,7 @@ describe("what routes may ask for", () => {
     await stack.remove();
   });
 
-  test("a host that another stack has, and a wildcard without a proof, are refused and change nothing", async () => {
+  test("a deploy is rejected and changes nothing if another stack has the host, or if a wildcard host lacks a DNS challenge", async () => {
     const stack = new LabStack(cluster, "thief");
     const taken = await stack.deploy({ web: service(SHOP) });
     expect(taken.exitCode).not.toBe(0);
@@ -241,7 +241,7 @@ describe("what routes may ask for", () => {
 });
 
 describe("updates under load", () => {
-  test("rolling, canary and blue-green updates lose no request of kept and new connections, uploads and sockets through all nodes", async () => {
+  test("rolling, canary and blue-green updates fail no request on any node, for keep-alive and new connections, uploads and WebSockets", async () => {
     const stack = new LabStack(cluster, "shop");
     const ledger = new Ledger();
     for (const node of cluster.nodes) {
@@ -277,7 +277,7 @@ describe("updates under load", () => {
     for (const kind of ["kept", "new", "upload", "socket"] as const) expect(ledger.count(kind)).toBeGreaterThan(100);
   });
 
-  test("an agent that is killed cuts nothing, a proxy that is killed is back with what it must have, and a reboot needs nobody", async () => {
+  test("the ingress fails no request when the agent is killed, recovers when the proxy is killed, and works after a reboot without the coordinator", async () => {
     const ledger = new Ledger();
     ledger.keepAsking(target("n2", "shop.test"), "kept", 2, 5);
     await waitUntil("requests are answered", 10_000, () => ledger.entries.length > 50);
@@ -299,8 +299,8 @@ describe("updates under load", () => {
   });
 });
 
-describe("what is counted and logged", () => {
-  test("a service's figures are of each node and in all, go on over a killed agent and a reload, and its requests are in the log", async () => {
+describe("traffic statistics and access log", () => {
+  test("ingress statistics are counted per node and in total, survive a killed agent and a proxy reload, and requests appear in the access log", async () => {
     const stack = new LabStack(cluster, "seen");
     await stack.mustDeploy({
       web: service([{ host: "seen.test", port: 8080, tls: "off", access_log: true, max_body: "1k" }]),
@@ -364,8 +364,8 @@ describe("what is counted and logged", () => {
   });
 });
 
-describe("what hurts the door of a node", () => {
-  test("a disk that takes nothing, and a proxy that somebody masked, hold up no task and no other route, and heal", async () => {
+describe("ingress faults on a node", () => {
+  test("a read-only ingress directory or a masked proxy unit blocks neither deploys nor routes, and the node recovers", async () => {
     const stack = new LabStack(cluster, "hurt");
     const trouble = async (node: string): Promise<string> =>
       JSON.stringify(

@@ -1,5 +1,6 @@
-// Packet rules in the kernels of three hosts: service addresses, published ports with the client's own address, isolation, and what is left of
-// them when somebody takes rules away. The agent's own parts make them, from views that the tests write.
+// Tests the packet rules in the kernels of three hosts: service addresses, published ports that keep the client
+// address, isolation, and recovery after rules are flushed. The agent's own network code creates the rules from views
+// that the tests write.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -37,8 +38,8 @@ async function many(count: number, ask: () => Promise<Answer>): Promise<readonly
   return answers;
 }
 
-describe("a service's address", () => {
-  test("leads containers and hosts to every endpoint, and the endpoint sees the caller", async () => {
+describe("service addresses", () => {
+  test("a service address routes containers and hosts to every endpoint, and the endpoint sees the caller's address", async () => {
     const answers = await many(24, () => hosts.from("one-n3", "10.210.224.1", 8_080));
     expect(new Set(answers.map(({ host }) => host))).toEqual(new Set(["web-n1", "web-n2", "web-n3"]));
     expect(new Set(answers.map(({ client }) => client))).toEqual(new Set(["10.210.3.12"]));
@@ -46,30 +47,30 @@ describe("a service's address", () => {
     expect((await hosts.from("web-n1", "10.210.224.3", 9_000, "udp")).host).toBe("one-n3");
   });
 
-  test("leads a container to itself", async () => {
+  test("a container reaches itself through its own service address", async () => {
     expect((await hosts.from("one-n3", "10.210.224.3", 8_080)).host).toBe("one-n3");
     expect((await hosts.from("one-n3", "10.210.224.3", 9_000, "udp")).host).toBe("one-n3");
   });
 
-  test("by client leads the same caller to the same endpoint, from every port", async () => {
+  test("a service address that balances by client routes a caller to the same endpoint from every source port", async () => {
     const answers = await many(8, () => hosts.from("other-n1", "10.210.224.2", 8_080));
     expect(new Set(answers.map(({ host }) => host)).size).toBe(1);
     expect(answers[0]?.said).toBe("answered");
   });
 
-  test("without an endpoint refuses at once, from containers and from hosts", async () => {
+  test("a service address without endpoints refuses connections immediately, from containers and from hosts", async () => {
     const found = [
       await hosts.from("web-n1", "10.210.224.6", 8_080),
       await hosts.from("web-n1", "10.210.224.6", 8_080, "udp"),
       await hosts.fromHost("n1", "10.210.224.6", 8_080),
-      // the kernel tells a program of the host that its packet was not let out
+      // for UDP, the kernel reports to a host process that its packet was blocked
       await hosts.fromHost("n1", "10.210.224.6", 8_080, "udp"),
     ];
     expect(found.map(({ said }) => said)).toEqual(["refused", "refused", "refused", "unreachable"]);
     expect(Math.max(...found.map(({ tookMs }) => tookMs))).toBeLessThan(500);
   });
 
-  test("leads to its endpoints in the shares that their weights give", async () => {
+  test("a service address distributes connections according to the endpoint weights", async () => {
     const [first, second] = [endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })];
     await make([{ ...web, endpoints: [first, second, endpoint("10.210.3.10", { weight: 0 })] }, one]);
     const script = "for i in $(seq 300); do origin call tcp 10.210.224.1 8080; done | cut -d' ' -f1 | sort | uniq -c";
@@ -96,26 +97,29 @@ describe("isolation", () => {
     ["web-n2", closed, "refused"],
     ["web-n1", db, "answered"],
     ["one-n3", db, "refused"],
-  ] as const)("%s to service %#: by address on every host and by the service's address", async (from, to, expected) => {
-    const addresses = [
-      ...to.endpoints.map(({ address }) => address),
-      ADDRESSES[to.shortName as keyof typeof ADDRESSES],
-    ];
-    const found = await Promise.all(addresses.map((address) => hosts.from(from, address, 8_080)));
-    expect(found.map(({ said }) => said)).toEqual(addresses.map(() => expected));
-  });
+  ] as const)(
+    "isolation treats calls from %s the same for task addresses on every host and for the service address (case %#)",
+    async (from, to, expected) => {
+      const addresses = [
+        ...to.endpoints.map(({ address }) => address),
+        ADDRESSES[to.shortName as keyof typeof ADDRESSES],
+      ];
+      const found = await Promise.all(addresses.map((address) => hosts.from(from, address, 8_080)));
+      expect(found.map(({ said }) => said)).toEqual(addresses.map(() => expected));
+    },
+  );
 
-  test("a policy names ports: others of the same service are closed to the same caller", async () => {
+  test("a network policy that lists ports keeps the service's other ports closed to the same caller", async () => {
     expect((await hosts.from("web-n1", "10.210.2.14", 9_000, "udp")).said).toBe("refused");
     expect((await hosts.from("one-n3", "10.210.2.12", 9_000, "udp")).said).not.toBe("answered");
   });
 
-  test("an internal network has no way out, others have", async () => {
+  test("containers on an internal network cannot connect outside the cluster, but other containers can", async () => {
     expect((await hosts.from("web-n1", lab.gateway, 5_000)).said).not.toMatch(/refused|silent|unreachable/);
     expect((await hosts.from("closed-n1", lab.gateway, 5_000)).said).toBe("refused");
   });
 
-  test("containers reach nothing of a host but what it publishes: not SSH, the mesh, nor whatever listens", async () => {
+  test("containers cannot reach unpublished ports of a host, such as SSH, on any of its addresses", async () => {
     await lab.on("n1", "systemd-run --quiet --collect --unit=listener origin; systemctl is-active listener");
     for (const address of ["10.210.1.1", "10.210.0.1", lab.ip("n1")]) {
       for (const port of [22, 8_080]) expect((await hosts.from("web-n1", address, port)).said).toBe("refused");
@@ -127,7 +131,7 @@ describe("isolation", () => {
     await lab.on("n1", "systemctl stop listener");
   });
 
-  test("a packet under a false address arrives nowhere", async () => {
+  test("a packet with a spoofed source address is not delivered", async () => {
     const spoof = (source: string, to: string) => lab.on("n1", `docker exec web-n1 origin spoof ${source} ${to} 9000`);
     const heard = async (name: string) => await lab.on(name.split("-").at(-1) ?? "", `docker logs ${name} 2>&1`);
     expect(await spoof("10.210.1.10", "10.210.2.10")).toBe("sent");
@@ -135,7 +139,7 @@ describe("isolation", () => {
       (await heard("web-n2")).includes("spoofed as 10.210.1.10"),
     );
     await hosts.untilSeated("n1");
-    // the last one is a container's that stands beside it, and may call whom it may
+    // the last address belongs to a container on the same host that is allowed to call the target
     for (const source of ["10.210.1.1", "10.210.0.1", "10.210.2.11", "192.0.2.1", "10.210.1.14"]) {
       await spoof(source, "10.210.2.10");
       await spoof(source, "10.210.1.11");
@@ -151,12 +155,12 @@ describe("isolation", () => {
   });
 
   test.each(["n1", "n3"])(
-    "a container of %s cannot claim its neighbour's address, also after restarts",
+    "a container on %s cannot claim its neighbour's address, even after restarts",
     async (node) => {
       const [own, victim, address] = [`other-${node}`, `web-${node}`, `10.210.${node.slice(1)}.10`];
       const trueMac = await hosts.macOf(victim);
       await hosts.untilSeated(node);
-      // nobody keeps the ports here: the claim is believed, or the look below would be worth nothing
+      // control case: without the anti-spoofing rules the claim must succeed, or the checks below would prove nothing
       await lab.on(node, "systemctl stop keep-view; nft delete table bridge davit");
       await waitUntil("it is believed", 20_000, async () => (await hosts.claim(own, address)) !== trueMac);
       await hosts.keepOn(node);
@@ -171,7 +175,7 @@ describe("isolation", () => {
     },
   );
 
-  test("a host whose rules are old lets less through, not more", async () => {
+  test("a host with outdated rules drops traffic from a new container until its rules are updated", async () => {
     await lab.on("n2", "systemctl stop keep-view");
     const late = spread(7, "late", 17, {}, [1]);
     await hosts.run(late);
@@ -186,9 +190,9 @@ describe("isolation", () => {
   });
 });
 
-describe("a published port", () => {
+describe("published ports", () => {
   test.each(["tcp", "udp"] as const)(
-    "answers on every node, and the container sees the client outside, wherever it entered: %s",
+    "a published %s port responds on every node, and the container sees the external client's address",
     async (protocol) => {
       const [spreadPort, onePort] = protocol === "tcp" ? [8_000, 8_003] : [9_000, 9_003];
       for (const name of hosts.names) {
@@ -201,7 +205,7 @@ describe("a published port", () => {
   );
 
   test.each(["tcp", "udp"] as const)(
-    "a node as client sees itself or the node that it called: %s",
+    "when a node calls a published %s port, the container sees the address of that node or of the called node",
     async (protocol) => {
       for (const from of hosts.names) {
         for (const to of hosts.names) {
@@ -214,7 +218,7 @@ describe("a published port", () => {
     },
   );
 
-  test("containers reach it at their own node with their own address, and at others; one of them may be itself", async () => {
+  test("containers reach a published port on any node, keep their address on their own node, and can reach themselves through it", async () => {
     for (const container of ["web-n1", "other-n1", "other-n3"]) {
       const number = container.slice(-1);
       const answer = await hosts.from(container, lab.ip(`n${number}`), 8_003);
@@ -228,7 +232,7 @@ describe("a published port", () => {
     expect((await hosts.from("one-n3", lab.ip("n1"), 8_003)).host).toBe("one-n3");
   });
 
-  test("at 127.0.0.1 answers the host itself and nobody else", async () => {
+  test("a port published on 127.0.0.1 is reachable only from the host itself", async () => {
     for (const name of hosts.names) {
       const answers = await many(6, () => hosts.fromHost(name, "127.0.0.1", 5_432));
       expect(answers.map(({ said }) => said)).toEqual(Array.from({ length: 6 }, () => "answered"));
@@ -239,7 +243,7 @@ describe("a published port", () => {
     expect((await hosts.from("web-n1", lab.ip("n1"), 5_432)).said).toBe("refused");
   });
 
-  test("entered at two nodes from one port of a client leads to one container by two connections", async () => {
+  test("a client that calls a published port on two nodes from one source port gets two separate connections to the same container", async () => {
     const [first, second] = [lab.ip("n1"), lab.ip("n2")];
     const script = `
 import socket
@@ -259,19 +263,19 @@ for host in ("${first}", "${second}", "${first}"):
     expect(said.split("\n")).toEqual([clients, first, second, first]);
   });
 
-  test("of a service without an endpoint refuses at once; of an internal one it answers", async () => {
+  test("a published port without endpoints refuses connections, and a published port of a service on an internal network responds", async () => {
     expect((await hosts.fromOutside(lab.ip("n1"), 8_006)).said).toBe("refused");
     expect((await hosts.fromOutside(lab.ip("n3"), 8_004)).said).toBe("answered");
   });
 });
 
-describe("connections", () => {
-  test("are counted at the endpoint, and a UDP client that goes on is led elsewhere when its endpoint leaves", async () => {
+describe("open connections", () => {
+  test("open connections are counted at the endpoint, and an active UDP client is rerouted when its endpoint is deregistered", async () => {
     const script = `exec 3<>/dev/tcp/${lab.ip("n2")}/8003; sleep 6; exec 3>&-`;
     const holding = lab.on("n1", `bash -c '${script}'`);
     await waitUntil("it is counted", 10_000, async () => Number(await lab.on("n3", "keep-view open 10.210.3.12")) > 0);
     await holding;
-    // it goes on until another one answers
+    // the client keeps sending until a different endpoint responds
     const udp = `exec 3<>/dev/udp/${lab.ip("n1")}/9000; for i in $(seq 60); do echo x >&3; said=$(timeout 1 head -n 1 <&3); [ -z "$said" ] || [ "$said" = "\${first:=$said}" ] || break; sleep 0.5; done; echo "$first $said"`;
     const asking = lab.on("n2", `bash -c '${udp}'`);
     const flows = `conntrack -L -p udp --orig-src ${lab.ip("n2")} --orig-port-dst 9000 2>/dev/null | grep -o 'src=10.210[^ ]*' | head -n 1`;
@@ -289,8 +293,8 @@ describe("connections", () => {
   });
 });
 
-describe("an attempt", () => {
-  test("whose endpoint leaves before it has answered finds another when it is sent again", async () => {
+describe("connection attempts", () => {
+  test("a retransmitted SYN is routed to another endpoint if the first one was removed before it responded", async () => {
     const only = (address: string): ServiceRoutes => ({ ...web, endpoints: [endpoint(address)] });
     await make([only("10.210.3.10"), one]);
     await lab.on(
@@ -313,7 +317,7 @@ s.send(b"GET / HTTP/1.0\\r\\n\\r\\n"); print(s.makefile().read().split("host=")[
   });
 });
 
-describe("what is taken away", () => {
+describe("recovery of packet rules", () => {
   async function expectWhole(): Promise<void> {
     expect((await hosts.fromOutside(lab.ip("n1"), 8_003)).client).toBe(lab.gateway);
     expect((await hosts.from("web-n1", "10.210.224.3", 8_080)).client).toBe("10.210.1.10");
@@ -321,7 +325,7 @@ describe("what is taken away", () => {
     expect((await hosts.from("web-n1", "10.210.224.1", 8_080)).said).toBe("answered");
   }
 
-  test("is made again after a flush of the whole ruleset", async () => {
+  test("the packet rules are restored after the whole nftables ruleset is flushed", async () => {
     await lab.on("n1", "nft flush ruleset");
     await waitUntil("the table is there", 5_000, async () => / davit$/m.test(await lab.on("n1", "nft list tables")));
     await lab.on("n1", "systemctl restart docker && docker start web-n1 other-n1 closed-n1 db-n1");
@@ -331,7 +335,7 @@ describe("what is taken away", () => {
     await expectWhole();
   });
 
-  test("is made again after a flush of the engine's chain", async () => {
+  test("davit's rule in the DOCKER-USER chain is restored after that chain is flushed", async () => {
     await lab.on("n1", "iptables -F DOCKER-USER");
     await waitUntil("the rule is there", 5_000, async () =>
       (await lab.on("n1", "iptables -S DOCKER-USER")).includes("0x20000"),
@@ -339,7 +343,7 @@ describe("what is taken away", () => {
     await expectWhole();
   });
 
-  test("stays in force while what keeps it is dead, and is taken over", async () => {
+  test("the packet rules stay in force after the process that maintains them is killed, and the next process adopts them", async () => {
     await lab.on("n1", "systemctl kill -s KILL keep-view");
     await expectWhole();
     await hosts.keepOn("n1");
@@ -348,18 +352,18 @@ describe("what is taken away", () => {
   });
 });
 
-describe("texts", () => {
+describe("rendered rulesets", () => {
   async function expectTaken(text: string): Promise<void> {
     const config = join(lab.directory, "ssh", "config");
     await mustRun(["ssh", "-F", config, "n2", "nft -c -f -"], { stdin: text });
   }
 
-  test("that are golden are taken by nft", async () => {
+  test("nft accepts the golden rule files", async () => {
     const golden = join(import.meta.dirname, "..", "..", "golden");
     for (const name of ["packet", "port"]) await expectTaken(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
   });
 
-  test("of any view are taken by nft, and so are the differences between them", async () => {
+  test("nft accepts the rulesets of random views, and the diffs between them", async () => {
     const views = fc
       .sample(anyServices, 20)
       .map((services) => viewOf(services, { activations: activationsOf(services) }));
@@ -370,7 +374,7 @@ describe("texts", () => {
   });
 });
 
-test("a thousand services more leave those that are there as they were", async () => {
+test("rules for a thousand more services are applied within 10 s, and an existing service stays reachable", async () => {
   const thousand = Array.from({ length: 1_000 }, (_, at) =>
     service(
       0,
@@ -391,7 +395,7 @@ test("a thousand services more leave those that are there as they were", async (
   await make();
 });
 
-test("a node that leaves keeps nothing of it", async () => {
+test("removing a node's network setup leaves no davit tables, rules or routes", async () => {
   await lab.on("n3", "systemctl stop keep-view; keep-view remove");
   expect(await lab.on("n3", "nft list tables")).not.toMatch(/davit/);
   expect(await lab.on("n3", "iptables -S DOCKER-USER; ip route; ip rule")).not.toMatch(/davit-|0x20000|10\.210\.224/);

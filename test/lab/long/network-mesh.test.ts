@@ -1,5 +1,6 @@
-// The mesh and its names on three real hosts, of Debian 12 and 13: who reaches whom, what can be seen on the wire, and what goes on when an agent
-// is killed, a host reboots with or without a coordinator, or something else has port 53. Containers are asked, not davit.
+// Tests the mesh and DNS on three real hosts with Debian 12 and 13: reachability, encryption on the wire, a killed
+// agent, reboots with and without a coordinator, and another program on port 53. Results come from the containers, not
+// from davit.
 
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -36,7 +37,10 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** Programs that resolve a name by their own library, and sleep until they are asked. */
+/**
+ * Pushes two images with a program that resolves names through glibc or musl. Without arguments the program just
+ * sleeps.
+ */
 async function pushResolvers(): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "davit-resolvers-"));
   try {
@@ -60,8 +64,8 @@ async function pushResolvers(): Promise<void> {
 }
 
 /**
- * `resolve NAME` prints its addresses; `resolve get ADDRESS` the page of port 8080; `resolve keep ADDRESS` asks for it ten times within three
- * seconds and prints a line for each time without an answer.
+ * `resolve NAME` prints the name's addresses. `resolve get ADDRESS` prints the page on port 8080. `resolve keep
+ * ADDRESS` requests that page ten times within three seconds and prints a line for each failure.
  */
 const RESOLVE = `#include <arpa/inet.h>
 #include <netdb.h>
@@ -113,7 +117,7 @@ int main(int argc, char **argv) {
 }
 `;
 
-/** What the loader would load, and what glibc loads by itself to ask a name server. */
+/** Returns a program's shared libraries, plus those that glibc loads at run time for DNS lookups. */
 async function librariesOf(program: string): Promise<readonly string[]> {
   const said = await mustRun(["ldd", program]);
   const loaded = [...said.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "");
@@ -127,13 +131,13 @@ async function containerOf(node: string, service: string): Promise<string> {
   return container.Id;
 }
 
-/** Runs a command in a service's container on a node, by the engine itself. */
+/** Runs a command with `docker exec` in a service's container on a node. */
 async function inside(node: string, service: string, ...argv: readonly string[]): Promise<CommandResult> {
   const words = argv.map((word) => `'${word}'`).join(" ");
   return await lab.shell(node, `docker exec ${await containerOf(node, service)} ${words}`);
 }
 
-/** The page of a web task, as a container of another service on a node gets it: who asked is in it. */
+/** Fetches a web task's page from another service's container on a node. The page contains the client's address. */
 function pageFrom(node: string, address: string | undefined): Promise<CommandResult> {
   return inside(node, "musl", "/bin/resolve", "get", address ?? "");
 }
@@ -144,8 +148,8 @@ async function addressesOf(service: string): Promise<ReadonlyMap<string, string>
   return new Map(tasks.map(({ node = "", address = "" }: TaskView): [string, string] => [node, address]));
 }
 
-describe("every pair of containers", () => {
-  test("of three hosts with two releases of Debian reaches each other, and sees the other's own address", async () => {
+describe("traffic between containers", () => {
+  test("containers on three hosts with two Debian releases all reach each other and see each other's real address", async () => {
     const [addresses, askers] = [await addressesOf("web"), await addressesOf("musl")];
     for (const from of cluster.nodes)
       for (const to of cluster.nodes) {
@@ -154,7 +158,7 @@ describe("every pair of containers", () => {
       }
   });
 
-  test("shows nothing on the wire but the mesh's UDP port", async () => {
+  test("traffic between containers on different hosts appears on the wire only as encrypted packets on the mesh's UDP port", async () => {
     const addresses = await addressesOf("web");
     const seen = await capture(lab, `host ${lab.ip("n1")} and host ${lab.ip("n2")}`, async () => {
       for (let at = 0; at < 5; at++) await pageFrom("n1", addresses.get("n2"));
@@ -165,7 +169,7 @@ describe("every pair of containers", () => {
     expect(seen.join("\n")).not.toContain("version=v1");
   });
 
-  test("goes on while the agents on both sides are killed: the link is the same one", async () => {
+  test("traffic between containers continues while the agents on both sides are killed, and the WireGuard interface is not recreated", async () => {
     const addresses = await addressesOf("web");
     const before = await lab.on("n1", "cat /sys/class/net/davit-wg/ifindex");
     const requests = inside("n1", "musl", "/bin/resolve", "keep", addresses.get("n2") ?? "");
@@ -174,7 +178,7 @@ describe("every pair of containers", () => {
     expect(await lab.on("n1", "cat /sys/class/net/davit-wg/ifindex")).toBe(before);
   });
 
-  test("goes on after the program that encrypts has died", async () => {
+  test("traffic between containers resumes within 10 s after the WireGuard process is killed", async () => {
     const addresses = await addressesOf("web");
     await lab.on("n3", "systemctl kill -s KILL davit-wireguard");
     const tookMs = await waitUntil("n3 is reached again", 15_000, async () => {
@@ -185,7 +189,7 @@ describe("every pair of containers", () => {
 });
 
 describe("davit node check", () => {
-  test("finds every way good, and tells a closed port from a host that is away", async () => {
+  test("davit node check passes on a healthy mesh, fails with a hint while the UDP port is blocked, and passes again afterwards", async () => {
     await cluster.coordinator.must(["node", "check", "--all", "--throughput"], { timeoutMs: 120_000 });
     const close =
       "table ip shut { chain c { type filter hook input priority -400; udp dport 51820 drop; }; chain o { type filter hook output priority -400; udp dport 51820 drop; }; }";
@@ -206,8 +210,8 @@ describe("davit node check", () => {
   });
 });
 
-describe("a way that carries less than its links say", () => {
-  test("is named by davit node check, and carries what it is given once its hint is followed", async () => {
+describe("a path MTU below the link MTU", () => {
+  test("davit node check reports a path that drops large packets, and passes once the MTU is lowered as its hint says", async () => {
     const link = (await lab.on("n1", `ip -o route get ${lab.ip("n2")}`)).match(/ dev (\S+)/)?.[1] ?? "";
     const before = await lab.on("n1", `cat /sys/class/net/${link}/mtu`);
     await lab.on(
@@ -223,7 +227,7 @@ describe("a way that carries less than its links say", () => {
       expect(said.stdout).toContain("ip link set dev LINK mtu 1400");
       await Promise.all(["n1", "n2"].map((node) => lab.on(node, `ip link set dev ${link} mtu 1400`)));
       await waitUntil("the mesh has followed", 90_000, async () => (await check()).exitCode === 0);
-      // published ports reach the tasks of other nodes through these
+      // published ports need these neighbour entries to reach tasks on other nodes
       for (const node of ["n1", "n2"])
         expect((await lab.on(node, "ip neigh show dev davit-vx")).match(/PERMANENT/g), node).toHaveLength(2);
     } finally {
@@ -233,9 +237,9 @@ describe("a way that carries less than its links say", () => {
   });
 });
 
-describe("names", () => {
+describe("DNS", () => {
   test.each(["glibc", "musl"])(
-    "are resolved by %s: short, with tasks., with the stack, and not at all when there is none",
+    "%s resolves short, stack-qualified and tasks.* service names, and fails quickly for an unknown name",
     async (library) => {
       const all = [...(await addressesOf("web")).values()].toSorted();
       for (const name of ["web", "web.shop", "shop_web"])
@@ -252,7 +256,7 @@ describe("names", () => {
     },
   );
 
-  test("are resolved by busybox, and addresses lead back to them", async () => {
+  test("busybox resolves task names, and a reverse lookup of a task address returns the name", async () => {
     const addresses = await addressesOf("web");
     const said = await inside("n3", "web", "nslookup", "tasks.web");
     for (const address of addresses.values()) expect(said.stdout).toContain(`Address: ${address}`);
@@ -261,7 +265,7 @@ describe("names", () => {
     );
   });
 
-  test("asked at 127.0.0.11, as nginx often is set up to, are the node's too, and never those of Docker's other containers", async () => {
+  test("queries to 127.0.0.11, as nginx often sends them, resolve davit's names and never those of other Docker containers", async () => {
     const addresses = await addressesOf("web");
     for (const node of ["n1", "n3"]) {
       const image = stack.image("v1");
@@ -279,14 +283,14 @@ describe("names", () => {
     }
   });
 
-  test("are resolved while the own agent is killed and restarted: the next node answers", async () => {
+  test("names still resolve through another node while the local agent is killed and restarted", async () => {
     const script = "for i in 1 2 3 4 5 6 7 8; do nslookup web >/dev/null || echo lost; sleep 0.3; done";
     const asked = inside("n1", "web", "sh", "-c", script);
     await lab.on("n1", "systemctl kill -s KILL davit-agent");
     expect((await asked).stdout).toBe("");
   });
 
-  test("are resolved where something else has port 53 of all addresses", async () => {
+  test("names resolve on a node where another program has bound port 53 on all addresses", async () => {
     await lab.on("n3", "systemctl stop davit-agent");
     const release = await lab.holdPort("n3", "udp", 53);
     try {
@@ -304,7 +308,7 @@ describe("names", () => {
   });
 });
 
-describe("a host that is rebooted under load", () => {
+describe("reboot of a host under load", () => {
   const PORTS = { one: 8_101, some: 8_102, each: 8_103 } as const;
 
   function serviceOn(port: number, deploy: object): ServiceText {
@@ -312,7 +316,10 @@ describe("a host that is rebooted under load", () => {
     return { image: originImage(lab), ports: [`${port}:8080`], deploy, "x-davit": { health } };
   }
 
-  /** Asks through the other hosts until it takes part again: by itself. */
+  /**
+   * Reboots a host and sends requests through the other hosts until it has rejoined automatically. Expects that no
+   * request fails.
+   */
   async function reboot(home: string, orderly: LabStack): Promise<void> {
     const client = new Ledger();
     for (const node of cluster.nodes.filter((name) => name !== home))
@@ -332,11 +339,11 @@ describe("a host that is rebooted under load", () => {
     expect(client.failures.map((entry) => describeEntry(entry, startMs))).toEqual([]);
   }
 
-  test("has its tasks running elsewhere before it goes, also the only one of a service, with either release", async () => {
+  test("a rebooting host first moves its tasks away, even a service's only replica, so no request fails on either Debian release", async () => {
     await pushOrigin(lab);
     const orderly = new LabStack(cluster, "orderly");
     const one = serviceOn(PORTS.one, { replicas: 1 });
-    // the hosts but n1 have the newer release
+    // all hosts except n1 run the newer release
     await cluster.coordinator.must(["node", "pause", "n1"]);
     await orderly.mustDeploy({ one });
     await cluster.coordinator.must(["node", "activate", "n1"]);
@@ -353,8 +360,8 @@ describe("a host that is rebooted under load", () => {
   });
 });
 
-describe("without a coordinator", () => {
-  test("a host that reboots is in the mesh again, with names, before anybody asks it to be", async () => {
+describe("the mesh without a coordinator", () => {
+  test("a host that reboots while the coordinator is down rejoins the mesh and resolves names", async () => {
     const addresses = await addressesOf("web");
     await cluster.coordinator.stop();
     try {

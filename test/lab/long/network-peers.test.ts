@@ -1,6 +1,7 @@
-// What nodes tell each other without a coordinator, on three real hosts: a container that dies is called by nobody soon after, and again once it
-// works; a host that dies is out of the others' doors before its loss is known; one whose agent hangs stays in, since its containers answer.
-// Clients on the hosts ask all the time, by the service's own address and by the published port, and note who answered.
+// Tests how three real nodes report task readiness to each other without a coordinator. A dead container soon gets no
+// connections, until it is ready again. Other nodes stop routing to a dead host before it is marked as lost, but keep
+// routing to a host whose agent only hangs. Clients on the hosts continuously call the service address and the
+// published port, and record which container responded.
 
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
@@ -12,11 +13,13 @@ import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
 
 const PORT = 8_300;
-/** From the death of a container until no node leads anybody to it: told at once, but a busy machine may take its time. Untold it would be
- * until the next container is ready. */
+/**
+ * Time limit from a container's death until no node routes to it. The report is sent immediately, but a busy machine
+ * can be slow. Without the report, connections would fail until the next container is ready.
+ */
 const TOLD_MS = 5_000;
 const RESTART = "15s";
-/** Connections after it that all must be answered. */
+/** Number of later connections per client that must all succeed. */
 const ENOUGH = 40;
 
 const lab = testLab();
@@ -42,7 +45,9 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** Clients on the hosts, by the service's own address and by the published port of a node. */
+/**
+ * Starts clients on the hosts. Each calls the published port of node `to`, or the service address if `to` is absent.
+ */
 function startClients(ways: readonly (readonly [from: string, to?: string])[]): readonly HostClient[] {
   return ways.map(
     ([from, to]) =>
@@ -50,7 +55,7 @@ function startClients(ways: readonly (readonly [from: string, to?: string])[]): 
   );
 }
 
-/** Ends them; the newest time at which one of them asked in vain, 0 if never. */
+/** Stops the clients and returns the time of the last failed request, or 0 if none failed. */
 async function lastInVain(clients: readonly HostClient[]): Promise<number> {
   const all = await Promise.all(clients.map((client) => client.stop()));
   return Math.max(0, ...all.flat().flatMap(({ atMs, host }) => (host === undefined ? [atMs] : [])));
@@ -66,8 +71,8 @@ async function hostNameOn(node: string): Promise<string> {
   return (await lab.on(node, `docker exec ${id} hostname`)).trim();
 }
 
-describe("a named port", () => {
-  test("is told by SRV records under its own name and under that of what is spoken there", async () => {
+describe("named ports", () => {
+  test("a named port has SRV records under its name and under its application protocol", async () => {
     const client = [...(await web.containers("web", ["n1"])).values()].flat()[0] ?? "";
     for (const name of ["_pages._tcp.web", "_http._tcp.web", "_http._tcp.tasks.web"]) {
       const said = await lab.on("n1", `docker exec ${client} nslookup -type=srv ${name} 2>&1 || true`);
@@ -77,7 +82,7 @@ describe("a named port", () => {
 });
 
 describe("an agent that hangs for ten seconds", () => {
-  test("costs no request of a service that runs on its node alone", async () => {
+  test("an agent that hangs for ten seconds fails no request to a service that runs only on its node", async () => {
     const only = new LabStack(cluster, "only");
     const port = PORT + 1;
     await only.mustDeploy({ web: { image: only.image("v1"), ports: [`${port}:8080`], deploy: { replicas: 1 } } });
@@ -105,11 +110,11 @@ describe("an agent that hangs for ten seconds", () => {
   });
 });
 
-describe("without a coordinator", () => {
+describe("task readiness without a coordinator", () => {
   beforeEach(() => cluster.coordinator.stop());
   afterEach(() => cluster.coordinator.start());
 
-  test("a container that is killed soon gets no connection from any node, and gets some again once it is ready", async () => {
+  test("without a coordinator, all nodes soon stop routing to a killed container, and route to its replacement once it is ready", async () => {
     const victim = await hostNameOn("n2");
     const id = [...(await web.containers("web", ["n2"])).values()].flat()[0] ?? "";
     const clients = startClients([["n1"], ["n3"], ["n1", "n1"]]);
@@ -133,7 +138,7 @@ describe("without a coordinator", () => {
     process.stdout.write(`a killed container: connections failed for ${worst} ms after its end\n`);
   });
 
-  test("names, too, lead only to what is ready", async () => {
+  test("without a coordinator, DNS drops the address of a killed task and returns it again once the task is ready", async () => {
     const id = [...(await web.containers("web", ["n2"])).values()].flat()[0] ?? "";
     const client = [...(await web.containers("web", ["n1"])).values()].flat()[0] ?? "";
     const address = await lab.on("n2", `docker inspect -f '{{.NetworkSettings.Networks.davit0.IPAddress}}' ${id}`);
@@ -148,8 +153,8 @@ describe("without a coordinator", () => {
 });
 
 describe("a host that dies under load", () => {
-  test("is out of the others' doors before its loss is known", async () => {
-    // tasks that were killed before are back in a moment
+  test("other nodes stop routing to a crashed host before the coordinator marks it as lost", async () => {
+    // wait for the tasks that earlier tests killed
     await waitUntil("all are in contact, and their tasks get connections", 60_000, async () => {
       const nodes = await cluster.coordinator.get<readonly NodeView[]>("/v1/nodes");
       const { endpoints } = await cluster.coordinator.get<EndpointsView>("/v1/services/peers_web/endpoints");

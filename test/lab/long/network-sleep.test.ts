@@ -1,5 +1,6 @@
-// Services that fall asleep on three real hosts: woken by a container, a published port and a host name, many at once, from where no task is; how long
-// a cold start takes beside the engine's own; and who does not wake them.
+// Tests scale to zero on three real hosts. A sleeping service is woken by a container, a published port or a host name,
+// also by many calls at once and from nodes without a task. A bare TCP connection does not wake it, and a cold start
+// has a time limit.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ServiceDetailView } from "../../../src/contract/services.ts";
@@ -50,14 +51,14 @@ async function untilAsleep(): Promise<void> {
   });
 }
 
-/** The page of the published port of a node, from outside; its time in milliseconds. */
+/** Requests a node's published port from outside. Returns the page and the duration in milliseconds. */
 async function page(node: string): Promise<{ readonly text: string; readonly tookMs: number }> {
   const startedMs = performance.now();
   const said = await runCommand(["curl", "-sS", "-m", "30", `http://${lab.ip(node)}:8080/`]);
   return { text: `${said.stdout}${said.stderr}`, tookMs: performance.now() - startedMs };
 }
 
-/** The same by the service's own address, from a container of another service on a node. */
+/** Requests the service address from another service's container on a node. */
 async function pageFrom(node: string): Promise<string> {
   const [container] = await lab.containers(node, "davit.service=shop_caller");
   const { address } = await api();
@@ -66,8 +67,8 @@ async function pageFrom(node: string): Promise<string> {
   return `${said.stdout}${said.stderr}`;
 }
 
-describe("a service that nobody calls", () => {
-  test("falls asleep, and wakes with all of its tasks at the first call of its published port on any node", async () => {
+describe("scale to zero", () => {
+  test("an idle service falls asleep, and the first request to its published port wakes all its tasks", async () => {
     await untilAsleep();
     const { text, tookMs } = await page("n3");
     expect(text).toContain("version=v1");
@@ -75,7 +76,7 @@ describe("a service that nobody calls", () => {
     await waitUntil("both tasks are healthy", 20_000, async () => (await api()).healthy === 2);
   });
 
-  test("stays awake while somebody keeps calling it, from a container by its address", async () => {
+  test("a service stays awake while a container keeps calling its service address", async () => {
     const until = Date.now() + 20_000;
     while (Date.now() < until) {
       expect(await pageFrom("n1")).toContain("version=v1");
@@ -84,19 +85,19 @@ describe("a service that nobody calls", () => {
     expect((await api()).desired).toBe(2);
   });
 
-  test("is woken by a container that calls its address", async () => {
+  test("a sleeping service wakes when a container calls its service address", async () => {
     await untilAsleep();
     expect(await pageFrom("n2")).toContain("version=v1");
   });
 
-  test("loses none of a hundred calls that come at once while it sleeps", async () => {
+  test("a sleeping service answers all of a hundred simultaneous requests", async () => {
     await untilAsleep();
     const calls = Array.from({ length: 100 }, (_, at) => page(cluster.nodes[at % 3] ?? "n1"));
     const answers = await Promise.all(calls);
     expect(answers.filter(({ text }) => !text.includes("version=v1")).map(({ text }) => text)).toEqual([]);
   });
 
-  test("is woken by a request for its host name, and not by whoever only looks whether somebody listens", async () => {
+  test("a sleeping service wakes on a request for its host name, but not on a TCP connection that sends no data", async () => {
     await untilAsleep();
     for (let at = 0; at < 3; at++) await lab.on("n1", `timeout 2 bash -c '</dev/tcp/${lab.ip("n2")}/8080' || true`);
     await Bun.sleep(3_000);
@@ -106,7 +107,7 @@ describe("a service that nobody calls", () => {
     expect(said.stdout).toContain("version=v1");
   });
 
-  test("stays awake while its host name is asked for, in requests shorter than any look", async () => {
+  test("a service stays awake while its host name gets requests, even if they are too short to be seen as open connections", async () => {
     const until = Date.now() + 20_000;
     const route = `api.lab.test:80:${lab.ip("n2")}`;
     while (Date.now() < until) {

@@ -1,6 +1,7 @@
-// Updates under load at the level of connections, as a user makes them: in batches, by canaries, blue-green, one after the other. Two clients ask
-// through every node's published port, on kept and on new connections, and keep account. New connections succeed, all of them;
-// those that end with their task after it was drained, as kept ones do, are counted apart. UPDATES sets how many there are: 30 by hand, some in every run.
+// Tests rolling, canary and blue-green updates under load, one after the other. Two clients call every node's published
+// port on keep-alive and new connections, and record each request. Every new connection must succeed; connections that
+// close with their task after the drain time are counted separately. The variable UPDATES sets the number of updates: 3
+// by default, 30 for a manual run.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { IngressRouteView } from "../../../src/contract/ingress.ts";
@@ -15,13 +16,13 @@ import { pushTalker } from "../talker-image.ts";
 
 const UPDATES = Number(process.env["UPDATES"] ?? 3);
 const REQUESTS = 5_000;
-/** Between the requests of one client: other tests share the machine. */
+/** Pause between one client's requests, because other tests share the machine. */
 const PAUSE_MS = 5;
 const REPLICAS = 3;
 const PORT = 8_100;
-/** Long enough for what is lost between busy hosts to be sent again some times. */
+/** Long enough for several retransmissions of packets that are lost between busy hosts. */
 const DRAIN_MS = 5_000;
-/** What an update may take with its load. */
+/** Time limit for one update under load. */
 const UPDATE_MS = 90_000;
 
 const KINDS = [
@@ -44,7 +45,10 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** Version `number` differs in its environment only; `kind`: how it comes in. */
+/**
+ * Returns version `number` of the service. Versions differ in their environment and cycle through the update
+ * strategies.
+ */
 function versionOf(number: number): Parameters<LabStack["mustDeploy"]>[0] {
   const { update } = KINDS[number % KINDS.length] ?? KINDS[0];
   return {
@@ -62,7 +66,7 @@ function versionOf(number: number): Parameters<LabStack["mustDeploy"]>[0] {
   };
 }
 
-/** Host names of the containers that run: their ids, cut. */
+/** Returns the host names of the running containers, which are their short IDs. */
 async function names(): Promise<readonly string[]> {
   return [...(await web.containers("web")).values()].flat().map((id) => id.slice(0, 12));
 }
@@ -79,7 +83,7 @@ function startClients(): readonly Ledger[] {
   });
 }
 
-/** It stood for all of the drain time, and was ended then. */
+/** True if the connection stayed open for the whole drain time and the server then closed it. */
 function endedWithItsTask({ wasEnded, tookMs }: Entry): boolean {
   return wasEnded === true && tookMs >= DRAIN_MS;
 }
@@ -99,7 +103,7 @@ async function isSettled(): Promise<boolean> {
 describe("updates under load through every node's published port", () => {
   const numbers = Array.from({ length: UPDATES }, (_, at) => at + 1);
   test.each(numbers.map((number) => [number, KINDS[number % KINDS.length]?.name ?? ""] as const))(
-    `number %i, %s, loses no new connection`,
+    `update %i (%s) under load fails no new connection to the published port`,
     async (number) => {
       const old = await names();
       expect(old).toHaveLength(REPLICAS);
@@ -143,7 +147,7 @@ describe("updates under load through every node's published port", () => {
   );
 });
 
-test("every node has forgotten a connection ten seconds after it ended: the engine would end its successor", async () => {
+test("a node drops the conntrack entry of a closed connection within ten seconds, so that it cannot break a later connection", async () => {
   const asked = await lab.on("n1", `curl -s -o/dev/null -w '%{local_port}' http://${lab.ip("n2")}:${PORT}/`);
   const listed = () => lab.on("n2", `conntrack -L -p tcp --sport ${asked.trim()} --dport ${PORT} 2>/dev/null || true`);
   expect(await listed()).toContain(`sport=${asked.trim()}`);
@@ -151,7 +155,7 @@ test("every node has forgotten a connection ten seconds after it ended: the engi
 });
 
 describe("gRPC through the ingress", () => {
-  test("calls of each kind go through with trailers and deadlines; an update refuses none, and an endless stream ends in good order", async () => {
+  test("all gRPC call types pass the ingress with trailers and deadlines; an update fails no call and ends an endless stream cleanly", async () => {
     const stack = new LabStack(cluster, "rpc");
     const image = await pushTalker(lab, ["v1"]);
     const talker = (version: string) => ({

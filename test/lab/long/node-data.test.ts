@@ -1,4 +1,4 @@
-// What becomes of the data of volumes on real hosts when their nodes are removed, and come back.
+// Tests what happens to volume data on real hosts when their nodes are removed and join again.
 
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
@@ -16,13 +16,13 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-/** Hosts that have a volume, as their engines say. */
+/** Returns the hosts on which Docker lists the volume. */
 async function hostsWith(volume: string): Promise<readonly string[]> {
   const lists = await Promise.all(cluster.nodes.map((host) => lab.on(host, "docker volume ls -q")));
   return cluster.nodes.filter((_, at) => lists[at]?.split("\n").includes(volume));
 }
 
-test("a node is removed by force while its host is off: its service waits for its data there, the host is cleaned when it starts, and the service continues once it joined again", async () => {
+test("after a powered-off node is force-removed, its service waits for its data, the host is cleaned at boot, and the service resumes after a rejoin", async () => {
   const stack = new LabStack(cluster, "bound");
   await stack.mustDeploy({ db: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
     "data",
@@ -52,7 +52,7 @@ test("a node is removed by force while its host is off: its service waits for it
   expect(await hostsWith("bound_data")).toEqual([]);
 });
 
-test("a stack that is removed with its volumes leaves no data on any host; on one that is down it is deleted later", async () => {
+test("removing a stack with --volumes deletes its data on every host, and on a host that is down once it returns", async () => {
   const stack = new LabStack(cluster, "each");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };
   await stack.mustDeploy({ db }, ["data"]);
@@ -66,7 +66,7 @@ test("a stack that is removed with its volumes leaves no data on any host; on on
   for (const host of ["n1", "n2"]) expect(await lab.on(host, "docker volume ls -q")).not.toContain("each_data");
   await stack.deploy({ db }, ["--detach"], ["data"]);
   await lab.start("n3");
-  // the old container may run there until the coordinator has reached the host
+  // the old container may run on n3 until the coordinator has reached that host
   await waitUntil("the old data is deleted on n3", 120_000, async () =>
     (await cluster.coordinator.must(["events"])).includes("old data of volume each_data deleted on n3"),
   );
@@ -75,7 +75,7 @@ test("a stack that is removed with its volumes leaves no data on any host; on on
   await stack.remove();
 });
 
-test("a host that joins again before davit has cleaned it is cleaned by the join, and keeps its data", async () => {
+test("a removed host that rejoins before davit has cleaned it is cleaned by the join, and keeps its volume data", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "early");
   await stack.mustDeploy({ db: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
@@ -99,7 +99,7 @@ test("a host that joins again before davit has cleaned it is cleaned by the join
   await stack.remove();
 });
 
-test("a host of a cluster that no longer exists joins another one when the user says so, and keeps its volumes", async () => {
+test("a host whose cluster no longer exists joins another cluster with --take-over, and keeps its volumes", async () => {
   const stack = new LabStack(cluster, "late");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };
   await stack.mustDeploy({ db }, ["data"]);

@@ -1,4 +1,5 @@
-// Packages as users install them: the Debian package on bare hosts, which become coordinators, and the npm package on this machine.
+// Tests the packages as users install them: the Debian package on bare hosts, which become coordinators, and the npm
+// package on this machine.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -14,7 +15,7 @@ import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { mustRun } from "../run-command.ts";
 
-/** Coordinators, which have nothing but their system: Debian 13 and Debian 12. */
+/** The coordinator hosts: a bare Debian 13 and a bare Debian 12. */
 const [HOME, OTHER] = ["c1", "c2"] as const;
 const DATA = "/var/lib/davit-coordinator";
 const lab = testLab();
@@ -42,7 +43,7 @@ function program(path: string, content: Uint8Array): Entry {
   return { kind: "file", path, content, isExecutable: true };
 }
 
-/** Makes the package of a binary and brings it to the hosts. */
+/** Builds a Debian package from a binary and copies it to the coordinator hosts. */
 async function bringPackage(version: string, binary: Uint8Array): Promise<void> {
   const binaries = [program("davit", binary)];
   const input = { version, architecture: "amd64", binaries, licenses: Buffer.from("none\n") } as const;
@@ -62,14 +63,14 @@ async function untilNodeIsReady(): Promise<void> {
   });
 }
 
-/** With the times of their starts: a restart changes them. */
+/** Lists a host's containers with their start times, so that a restart is detected. */
 function containers(host: string): Promise<string> {
   const script =
     "docker ps -q --no-trunc --filter label=davit.cluster | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}}' | sort";
   return lab.on(host, script);
 }
 
-test("the Debian package makes a coordinator that joins a host and deploys, is upgraded and taken back in place, and leaves its data when it is removed", async () => {
+test("the Debian package installs a working coordinator, supports upgrade and downgrade in place, and keeps the data when it is purged", async () => {
   await bringPackage("0.1.0-1", readFileSync(await buildOldVersion("0.1.0")));
   await bringPackage("0.3.0-1", current);
   await install("0.1.0-1");
@@ -103,9 +104,9 @@ test("the Debian package makes a coordinator that joins a host and deploys, is u
   expect(await containers("n1")).toBe(before);
 });
 
-test("a coordinator that davit install made before becomes the package's, with its options and its data", async () => {
+test("the Debian package takes over a coordinator set up by davit install, and keeps its options and data", async () => {
   await lab.copy(BINARY, OTHER, "/root/davit");
-  // npm has its command there
+  // npm installs its command at this path
   await lab.on(OTHER, "ln -s ../lib/node_modules/davit/bin/davit.mjs /usr/local/bin/davit");
   await lab.on(OTHER, "/root/davit install --data-dir /srv/davit --listen off");
   expect(await lab.on(OTHER, "readlink /usr/local/bin/davit; systemctl show -p ExecStart davit")).toMatch(
@@ -126,7 +127,7 @@ test("a coordinator that davit install made before becomes the package's, with i
   expect((await lab.shell(OTHER, "/root/davit install")).stderr).toContain("apt remove davit");
 });
 
-test("the npm package, installed from its file, joins a host and deploys", async () => {
+test("the npm package, installed from its tarball, joins a host and deploys a stack", async () => {
   const file = join(folder, "davit.tgz");
   writeFileSync(file, await npmPackage([program("davit-linux-x64", current)], [], packer));
   const prefix = join(folder, "npm");

@@ -1,4 +1,5 @@
-// Where tasks go and who gives way to whom, asked of the engines of real hosts: preferences, companions, limits for each node, priority.
+// Tests task placement on real hosts by asking Docker: spread preferences, affinity, per-node limits, priority and
+// preemption.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
@@ -20,13 +21,13 @@ afterAll(async () => {
   await cluster.down();
 });
 
-/** How many containers of a service each host runs, in the order of the hosts. */
+/** Returns the number of a service's containers on each host, in host order. */
 async function counts(stack: LabStack, service: string): Promise<readonly number[]> {
   const found = await stack.containers(service);
   return cluster.nodes.map((node) => found.get(node)?.length ?? 0);
 }
 
-test("tasks are spread over racks before hosts, packed when asked to be, and no more on one host than it may have", async () => {
+test("tasks spread over racks before hosts, binpack fills one host, and max_replicas_per_node is enforced", async () => {
   const stack = new LabStack(cluster, "where");
   const image = stack.image("v1");
   await stack.mustDeploy({
@@ -43,7 +44,7 @@ test("tasks are spread over racks before hosts, packed when asked to be, and no 
   await stack.remove();
 });
 
-test("tasks go where their companions are, and keep away from those that they must not be beside", async () => {
+test("task placement follows required affinity, required anti-affinity and co-location", async () => {
   const stack = new LabStack(cluster, "beside");
   const image = stack.image("v1");
   await stack.mustDeploy({
@@ -54,7 +55,7 @@ test("tasks go where their companions are, and keep away from those that they mu
     helper: { image, deploy: { replicas: 3 }, "x-davit": { with: "web" } },
   });
   expect(await counts(stack, "cache")).toEqual([0, 2, 0]);
-  // it is placed before db, and would be spread over all three
+  // backup is placed before db, and would otherwise spread over all three nodes
   const backups = await counts(stack, "backup");
   expect([backups[1], (backups[0] ?? 0) + (backups[2] ?? 0)]).toEqual([0, 3]);
   const homes = async (service: string): Promise<readonly unknown[]> =>
@@ -63,7 +64,7 @@ test("tasks go where their companions are, and keep away from those that they mu
   await stack.remove();
 });
 
-test("a task of higher priority takes the place of a lower one, which waits, says for what, and comes back", async () => {
+test("a higher-priority task preempts a lower-priority one, which waits with a reason and runs again when the resource is free", async () => {
   const stack = new LabStack(cluster, "first");
   await cluster.coordinator.must(["node", "update", "n1", "--generic", "licence=1"]);
   const deploy = {
@@ -82,7 +83,7 @@ test("a task of higher priority takes the place of a lower one, which waits, say
   await stack.remove();
 });
 
-test("a restart makes every task anew, one after the other, and none of another service", async () => {
+test("service restart replaces every container of the service and none of another service", async () => {
   const stack = new LabStack(cluster, "again");
   const image = stack.image("v1");
   await stack.mustDeploy({ web: { image, deploy: { replicas: 2 }, stop_grace_period: "1s" }, other: { image } });
@@ -97,7 +98,7 @@ test("a restart makes every task anew, one after the other, and none of another 
   await stack.remove();
 });
 
-test("an engine's own labels say where tasks go, also those that it is given while it runs", async () => {
+test("placement constraints follow Docker engine labels, including labels that change while the engine runs", async () => {
   const stack = new LabStack(cluster, "engines");
   const labelled = (labels: readonly string[]): Promise<string> =>
     lab.on("n3", `printf %s '${JSON.stringify({ labels })}' > /etc/docker/daemon.json && systemctl reload docker`);
@@ -115,7 +116,7 @@ test("an engine's own labels say where tasks go, also those that it is given whi
   await stack.remove();
 });
 
-test("a host that was lost twice within ten minutes takes its share of a new service, and all of one that has nothing else", async () => {
+test("a node that was lost twice within ten minutes still gets its share of a new service, and all tasks constrained to it", async () => {
   const isAt = async (presence: string): Promise<boolean> => {
     const nodes = await cluster.coordinator.get<readonly NodeView[]>("/v1/nodes");
     return nodes.find(({ name }) => name === "n2")?.presence === presence;

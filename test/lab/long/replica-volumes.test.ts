@@ -1,4 +1,5 @@
-// Volumes that replicas have of their own, on real hosts: each replica finds its data, whatever becomes of its node and its neighbours.
+// Tests per-replica volumes on real hosts: each replica keeps its data, whatever happens to its node and to the other
+// replicas.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
@@ -14,10 +15,10 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-/** Writes its number at each start. */
+/** Appends the replica's slot number to a file at each start. */
 const COMMAND = ["sh", "-c", "echo $$SLOT >> /data/starts; exec sleep 100000"];
 
-test("each replica has a volume of its own, and finds it again after an update, a reboot, a move, a drain that takes the volumes along, and when it was scaled away", async () => {
+test("each replica keeps its own volume across an update, a reboot, scaling down and up, a volume move and a drain with --move-volumes", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "own");
   const db = (version: string) => ({

@@ -1,5 +1,6 @@
-// Changes of services on three real hosts: in batches, by canaries, blue-green, and back. In the middle of each the coordinator is killed, and
-// the change goes on after its return. Pages and containers are asked of the hosts and engines themselves.
+// Tests rolling, canary and blue-green updates and rollbacks on three real hosts. The coordinator is killed during
+// each, and the rollout must continue after its restart. Pages and containers are read directly from the hosts and
+// Docker.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../../../src/contract/rollouts.ts";
@@ -62,12 +63,12 @@ class Changing extends LabStack {
     return cluster.coordinator.json(["rollout", "history", this.web]);
   }
 
-  /** Ids of the containers that run, of all hosts. */
+  /** Returns the IDs of the running containers on all hosts. */
   async ids(): Promise<readonly string[]> {
     return [...(await this.containers("web")).values()].flat().sort();
   }
 
-  /** What the pages of its live tasks say, sorted. */
+  /** Returns the version that each live task serves, sorted. */
   async pages(): Promise<readonly string[]> {
     const tasks = await this.tasks("web");
     const pages = tasks.map(async (task) => {
@@ -78,14 +79,14 @@ class Changing extends LabStack {
   }
 }
 
-/** As the end of its machine would, and then a new start on what is on its disk. */
+/** Kills the coordinator as a machine crash would, then restarts it from the data on disk. */
 async function killAndReturn(): Promise<void> {
   await cluster.coordinator.kill();
   await cluster.coordinator.start();
 }
 
-describe("an update in batches", () => {
-  test("that the coordinator is killed in goes on, keeps its pause, and is in the history with who made it and what differs", async () => {
+describe("a rolling update", () => {
+  test("a paused rolling update stays paused when the coordinator is killed, completes after resume, and the history shows its author and changes", async () => {
     const shop = new Changing("batches", { deploy: { update_config: { order: "start-first" } } });
     await shop.mustDeploy(shop.service("v1"));
     expect((await shop.deploy(shop.service("v2", "0.5"), ["--detach"])).exitCode).toBe(0);
@@ -110,8 +111,8 @@ describe("an update in batches", () => {
   });
 });
 
-describe("an update that stops the old task first", () => {
-  test("and found no node starts nothing while it is paused, though room comes and the coordinator is killed, until it is resumed", async () => {
+describe("a stop-first update", () => {
+  test("a paused stop-first update starts nothing until it is resumed, even if a node becomes eligible and the coordinator is killed", async () => {
     const deploy = { replicas: 1, update_config: { order: "stop-first" } };
     const shop = new Changing("single", { deploy });
     await shop.mustDeploy(shop.service("v1"));
@@ -140,8 +141,8 @@ describe("an update that stops the old task first", () => {
   });
 });
 
-describe("failures", () => {
-  /** Tasks of the first slots end at once, in every attempt. */
+describe("failures during a rollout", () => {
+  /** Returns a service whose tasks in the first `slots` slots exit immediately on every attempt. */
   const failing = (shop: Changing, tag: string, slots: number): Readonly<Record<string, ServiceText>> => ({
     web: {
       ...shop.service(tag)["web"],
@@ -150,7 +151,7 @@ describe("failures", () => {
     },
   });
 
-  test("as few as max_failure_ratio bears hold up nobody, and one more ends the change, whatever becomes of the coordinator", async () => {
+  test("a rollout completes with failures within max_failure_ratio, even if the coordinator is killed, and one more failure pauses it", async () => {
     const update_config = { order: "start-first", parallelism: 2, monitor: "2s", max_failure_ratio: 0.3 };
     const shop = new Changing("few", { deploy: { replicas: 4, update_config } });
     await shop.mustDeploy(shop.service("v1"));
@@ -174,7 +175,7 @@ describe("failures", () => {
     await shop.remove();
   });
 
-  test("a change whose tasks never get healthy goes back when its progress deadline is over, and says for what it waited", async () => {
+  test("a rollout whose tasks never become healthy rolls back after its progress deadline, and names the task that it waited for", async () => {
     const shop = new Changing("late", {
       deploy: { update_config: { order: "start-first", failure_action: "rollback" } },
       update: { progress_deadline: "10s" },
@@ -196,7 +197,7 @@ describe("failures", () => {
 });
 
 describe("canaries", () => {
-  test("run beside every old task while the coordinator is killed, until they are promoted", async () => {
+  test("canaries run beside all old tasks until they are promoted, even if the coordinator is killed", async () => {
     const shop = new Changing("canary", { update: { strategy: "canary", canaries: "34%", weight: 10 } });
     await shop.mustDeploy(shop.service("v1"));
     const before = await shop.ids();
@@ -223,14 +224,15 @@ describe("canaries", () => {
     await shop.remove();
   });
 
-  test("that fail are gone by themselves, also when the coordinator is killed meanwhile, and no old container is touched", async () => {
+  test("a failing canary is rolled back automatically without replacing an old container, even if the coordinator is killed", async () => {
     const shop = new Changing("falling", {
       deploy: { update_config: { failure_action: "rollback" } },
       update: { strategy: "canary", hold: "2s" },
     });
     await shop.mustDeploy(shop.service("v1"));
     const before = await shop.ids();
-    // it is killed before the canary can have failed: its image answers 500, which three probes must have seen
+    // the coordinator is killed before the canary can fail: its image responds with 500, but a failure takes three
+    // probes
     expect((await shop.deploy(shop.service("sick"), ["--detach"])).exitCode).toBe(0);
     await shop.untilState("trial");
     await killAndReturn();
@@ -245,7 +247,7 @@ describe("canaries", () => {
 });
 
 describe("a blue-green update", () => {
-  test("that the coordinator is killed in switches at once, and goes back at once without a new container", async () => {
+  test("a blue-green update switches all traffic at once despite coordinator kills, and aborting it switches back without a new container", async () => {
     const shop = new Changing("green", { update: { strategy: "blue-green", keep: "10m" } });
     await shop.mustDeploy(shop.service("v1"));
     const blue = await shop.ids();
@@ -267,7 +269,7 @@ describe("a blue-green update", () => {
     await shop.remove();
   });
 
-  test("lets the old set go when its time is over, and is then the stable version", async () => {
+  test("a blue-green update removes the old tasks after the keep period and completes", async () => {
     const shop = new Changing("kept", { update: { strategy: "blue-green", keep: "2s" } });
     await shop.mustDeploy(shop.service("v1"));
     const deployed = await shop.deploy(shop.service("v2"));
@@ -278,8 +280,8 @@ describe("a blue-green update", () => {
   });
 });
 
-describe("a rollback by hand", () => {
-  test("that the coordinator is killed in ends at the version from before", async () => {
+describe("a manual rollback", () => {
+  test("a manual rollback ends at the previous version even if the coordinator is killed during it", async () => {
     const shop = new Changing("back", { update: { strategy: "canary", hold: "0s", parallelism: "34%" } });
     await shop.mustDeploy(shop.service("v1", "0.5"));
     await shop.mustDeploy(shop.service("v2", "0.5"));

@@ -1,5 +1,5 @@
-// What moves tasks for other reasons than a new image, on real hosts: order of starting, limits in the running container, draining, evening out,
-// each with the coordinator killed in the middle where something is under way.
+// Tests scheduling other than image updates on real hosts: start order, resource limit changes, devices, draining and
+// rebalancing. The coordinator is killed during the drain and during the rebalance.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
@@ -12,7 +12,9 @@ import { LabStack } from "../stack.ts";
 const lab = testLab();
 let cluster: Cluster;
 const NODES = ["n1", "n2", "n3"];
-/** Running, but healthy only two seconds later: what is done one after the other can be watched and cut. */
+/**
+ * Tasks count as healthy only two seconds after they start, so that a test can observe and interrupt sequential steps.
+ */
 const SLOW = { stop_grace_period: "1s", "x-davit": { settle: "2s" } };
 
 beforeAll(async () => {
@@ -26,19 +28,19 @@ function healthy(tasks: readonly TaskView[]): number {
   return tasks.filter((task) => task.healthy === true && task.state === "running" && task.desired === "running").length;
 }
 
-/** On their way up. What its successor has replaced may still be stopping meanwhile. */
+/** Counts tasks that are starting. Replaced tasks that are still stopping do not count. */
 function rising(tasks: readonly TaskView[]): number {
   return tasks.filter((task) => task.desired === "running" && task.healthy !== true).length;
 }
 
-/** The coordinator's machine loses its power for a moment. */
+/** Simulates a short power loss of the coordinator's machine. */
 async function killCoordinator(): Promise<void> {
   await cluster.coordinator.kill();
   await new Promise((resolve) => setTimeout(resolve, 1_500));
   await cluster.coordinator.start();
 }
 
-test("a service starts after the first healthy task of what it depends on, and after a job that succeeded", async () => {
+test("a service starts only after its service dependency is healthy and its job dependency has succeeded", async () => {
   const stack = new LabStack(cluster, "order");
   const image = stack.image("v1");
   await stack.mustDeploy({
@@ -68,7 +70,7 @@ test("a service starts after the first healthy task of what it depends on, and a
   await stack.remove();
 });
 
-test("limits change in the running container, and go back by a rollback", async () => {
+test("changed resource limits are applied to the running container, and a rollback restores the old limits", async () => {
   const stack = new LabStack(cluster, "size");
   const web = (cpus: string, memory: string) => ({
     image: stack.image("v1"),
@@ -97,7 +99,7 @@ test("limits change in the running container, and go back by a rollback", async 
   await stack.remove();
 });
 
-test("devices that are given out by their ids are in one container each, and the next task finds none left", async () => {
+test("each device ID of a generic resource is given to one container, and a further task finds none left", async () => {
   await lab.on("n1", "mknod -m 666 /dev/davit-a c 1 5; mknod -m 666 /dev/davit-b c 1 5");
   await cluster.coordinator.must(["node", "update", "n1", "--generic", "zero=/dev/davit-a,/dev/davit-b"]);
   const stack = new LabStack(cluster, "devices");
@@ -120,7 +122,7 @@ test("devices that are given out by their ids are in one container each, and the
   await cluster.coordinator.must(["node", "update", "n1", "--generic", "zero-"]);
 });
 
-test("draining moves one task of a service at a time and never drops below health, though the coordinator is killed in the middle", async () => {
+test("a drain moves one task of a service at a time and keeps all replicas healthy, even if the coordinator is killed", async () => {
   const stack = new LabStack(cluster, "leave");
   await stack.mustDeploy({ web: { image: stack.image("v1"), deploy: { replicas: 6 }, ...SLOW } });
   await cluster.coordinator.must(["node", "drain", "n1", "--detach"]);
@@ -145,7 +147,7 @@ test("draining moves one task of a service at a time and never drops below healt
   await stack.remove();
 });
 
-test("a rebalance after a node joined moves what its plan says and nothing else, though the coordinator is killed in the middle", async () => {
+test("a rebalance after a join moves exactly the tasks in its plan, even if the coordinator is killed", async () => {
   const stack = new LabStack(cluster, "even");
   await stack.mustDeploy({ web: { image: stack.image("v1"), deploy: { replicas: 6 }, ...SLOW } });
   await lab.add("n3", "ready");
@@ -175,8 +177,8 @@ test("a rebalance after a node joined moves what its plan says and nothing else,
   await stack.remove();
 });
 
-// last: the planner keeps off a host that was lost a moment ago
-test("a task whose service gives a lost host time is made elsewhere after it, not before", async () => {
+// this test must run last, because the planner avoids a recently lost host
+test("a task with replace_after is replaced only after that delay when its host is lost", async () => {
   const stack = new LabStack(cluster, "patient");
   await stack.mustDeploy({ web: { image: stack.image("v1"), "x-davit": { replace_after: "20s" } } });
   const [task] = await stack.tasks("web");
@@ -190,7 +192,7 @@ test("a task whose service gives a lost host time is made elsewhere after it, no
   await waitUntil("it is made elsewhere", 60_000, async () =>
     (await stack.tasks("web")).some(({ node }) => node !== undefined && node !== home),
   );
-  // of the twenty seconds some had passed in silence before it was called lost
+  // part of the twenty seconds had already passed before the node was marked as lost
   expect(performance.now() - lostAt).toBeGreaterThan(10_000);
   await stack.remove();
 });

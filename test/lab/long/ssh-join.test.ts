@@ -1,4 +1,4 @@
-// Joins of real bare hosts, with what goes wrong on the way.
+// Tests joining real bare hosts over SSH, including the failures that can occur during a join.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -45,7 +45,7 @@ describe("a bare host", () => {
   });
   afterAll(() => lab.destroy("join"));
 
-  test("every step of a join may be cut and the join run again", async () => {
+  test("a join that is interrupted at any step succeeds when it is run again", async () => {
     for (const cutIn of ["preflight", "Unpacking containerd", "access", "agent", "files", "start", "answer"]) {
       const relay = await startRelay(22, address);
       const cut = join({ host: "127.0.0.1", port: relay.port }, ({ step, message, state }) => {
@@ -65,7 +65,7 @@ describe("a bare host", () => {
     ).toBe("active\nactive\ntrue");
   });
 
-  test("a second join skips every step", async () => {
+  test("a second join of the same host skips every step that changes the host", async () => {
     const outcomes = await outcomesOf({ host: address });
     expect(outcomes).toEqual({
       connect: "done",
@@ -80,7 +80,7 @@ describe("a bare host", () => {
     });
   });
 
-  test("the cluster's key opens streams to the agent and no shell", async () => {
+  test("the cluster's SSH key can open streams to the agent, but cannot run other commands", async () => {
     const { hostKey } = await join({ host: address });
     const shell = await links.shell(nodeAt(address, hostKey));
     const result = await shell.exec(["id"]);
@@ -88,7 +88,7 @@ describe("a bare host", () => {
     expect(await opensSessionVia(links, nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(true);
   });
 
-  test("an agent that differs is replaced and restarted, and one that is current is left alone", async () => {
+  test("updateAgent replaces and restarts an agent whose binary differs, and leaves a current agent running", async () => {
     const { hostKey } = await join({ host: address });
     await lab.on(
       "join",
@@ -110,7 +110,7 @@ describe("a bare host", () => {
     expect(await lab.on("join", "systemctl is-active davit-agent")).toBe("active");
   });
 
-  test("where sshd forbids forwarding the agent is still reached", async () => {
+  test("the coordinator reaches the agent even if sshd forbids forwarding", async () => {
     const { hostKey } = await join({ host: address });
     await lab.on(
       "join",
@@ -128,7 +128,7 @@ describe("a bare host", () => {
     await lab.on("join", "rm /etc/ssh/sshd_config.d/no.conf; systemctl reload ssh; sleep 1");
   });
 
-  test("removal takes away what the join put there, and leaves Docker", async () => {
+  test("removing a host deletes everything that the join installed except Docker", async () => {
     const { hostKey } = await join({ host: address });
     const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
     const shell = await own.shell(nodeAt(address, hostKey));
@@ -143,7 +143,7 @@ describe("a bare host", () => {
   });
 });
 
-describe("who is let in", () => {
+describe("SSH authentication", () => {
   let address = "";
   let hostKey = "";
   beforeAll(async () => {
@@ -152,24 +152,24 @@ describe("who is let in", () => {
   });
   afterAll(() => lab.destroy("login"));
 
-  test("a wrong key is refused in words", async () => {
+  test("a join with a wrong SSH key fails with a clear message", async () => {
     const failure = await failureOf(join({ host: address, identities: [makeKey().privateKey] }));
     expect(failure.message).toContain("the server took none of the 1 keys");
   });
 
-  test("too many keys are explained with IdentitiesOnly", async () => {
+  test("a join that offers too many SSH keys fails with a hint to use IdentitiesOnly", async () => {
     const identities = [...Array.from({ length: 9 }, () => makeKey().privateKey), userKey()];
     const failure = await failureOf(join({ host: address, identities }));
     expect(failure.message).toContain("MaxAuthTries");
     expect(failure.wayOut).toContain("IdentitiesOnly");
   });
 
-  test("an unknown host key is shown and refused unless accepted", async () => {
+  test("a join refuses an unknown host key that the user has not accepted, and shows its fingerprint", async () => {
     const failure = await failureOf(join({ host: address, acceptNewHostKey: false }));
     expect(failure.message).toMatch(/its host key is not known: .* SHA256:/);
   });
 
-  test("a changed host key is refused with both fingerprints", async () => {
+  test("a connection to a host whose key has changed is refused, and the error shows both fingerprints", async () => {
     const other = makeKey().publicKey;
     const failure = await failureOf(join({ host: address, knownHosts: [`${address} ${other}`] }));
     expect(failure.message).toMatch(/host key changed: expected SHA256:\S+, got SHA256:/);
@@ -179,12 +179,12 @@ describe("who is let in", () => {
     expect(pinned.message).toContain("host key changed");
   });
 
-  test("a host that is down is told within the timeout", async () => {
+  test("a host that is down is reported as unreachable within the timeout", async () => {
     const failure = await failureOf(links.control(nodeAt(address.replace(/\d+$/, "199"), hostKey)));
     expect(failure.message).toContain("the host cannot be reached");
   }, 30_000);
 
-  test("sudo with a password joins, and says what is missing without it", async () => {
+  test("a join works with a sudo password, and reports a missing or wrong password", async () => {
     await lab.on(
       "login",
       "useradd -m -s /bin/bash admin; echo admin:geheim | chpasswd; mkdir -p /home/admin/.ssh; cp /root/.ssh/authorized_keys /home/admin/.ssh/; chown -R admin /home/admin/.ssh; echo 'admin ALL=(ALL) ALL' > /etc/sudoers.d/admin",
@@ -203,7 +203,7 @@ describe("who is let in", () => {
     ).toBe("active\n0");
   });
 
-  test("an sshd that lets in other users only is a fault of the preflight", async () => {
+  test("the preflight check fails if sshd's AllowUsers excludes davit's user", async () => {
     await lab.on(
       "login",
       "echo 'AllowUsers root admin' > /etc/ssh/sshd_config.d/users.conf; systemctl reload ssh; sleep 1",
@@ -214,7 +214,7 @@ describe("who is let in", () => {
   });
 });
 
-test("an interrupted dpkg is finished first", async () => {
+test("a join first finishes an interrupted dpkg run", async () => {
   const address = await newHost("dpkg");
   await lab.on(
     "dpkg",

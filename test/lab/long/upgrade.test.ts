@@ -1,5 +1,6 @@
-// A running cluster of the last release is upgraded and taken back under load, while the coordinator, agents and the command itself are killed.
-// The coordinator is a service on n1, which is a node as well; this machine drives it over SSH, as a user does.
+// Tests upgrading a running cluster from the last release and downgrading it again, under load, while the coordinator,
+// the agents and the command itself are killed. The coordinator is a systemd unit on n1, which is also a node. This
+// machine controls it over SSH, as a user does.
 
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -28,7 +29,7 @@ afterAll(async () => {
   await lab.down();
 });
 
-/** Deploys two replicas of an image with one version of the command line. */
+/** Deploys two replicas of an image with the given CLI binary. */
 function deployShop(binary: string, image: string): Promise<string> {
   const web = {
     image,
@@ -43,7 +44,7 @@ function deployShop(binary: string, image: string): Promise<string> {
   return must(binary, ["deploy", "-f", "-", "--name", "shop"], { stdin: JSON.stringify({ services: { web } }) });
 }
 
-/** A cluster of a released version, as its users made them. */
+/** Sets up a cluster with a released version, as its users did. */
 async function startOld(old: string, nodes: readonly string[]): Promise<void> {
   mkdirSync(join(home, ".ssh"), { mode: 0o700, recursive: true });
   writeFileSync(join(home, ".ssh", "id_ed25519"), readFileSync(lab.identityPath), { mode: 0o600 });
@@ -54,7 +55,7 @@ async function startOld(old: string, nodes: readonly string[]): Promise<void> {
   await must(old, ["node", "add", ...nodes.map((node) => `root@${lab.ip(node)}`), "--accept-host-key"]);
 }
 
-/** The command line of this machine's user, of one version or the other. */
+/** Runs the given CLI binary, old or new, as a user of this machine. */
 function davit(binary: string, argv: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
   const host = `ssh://root@${lab.ip("n1")}`;
   const env = { HOME: home, DAVIT_HOST: host, SSH_AUTH_SOCK: undefined, DAVIT_DATA_DIR: undefined };
@@ -69,7 +70,7 @@ async function must(binary: string, argv: readonly string[], options: CommandOpt
 
 /** Versions of the coordinator and of each node. */
 async function versions(): Promise<readonly string[]> {
-  // the last kill may hit just after the command has ended
+  // the last kill may happen just after the command has exited
   let nodes: readonly NodeView[] = [];
   await waitUntil("all nodes are connected", 60_000, async () => {
     const { exitCode, stdout } = await davit(BINARY, ["node", "ls", "--json"]);
@@ -82,7 +83,7 @@ async function versions(): Promise<readonly string[]> {
   return [coordinator.version, ...nodes.map(({ agentVersion }) => agentVersion)];
 }
 
-/** Every container of davit with the time of its start, as the engines say: a restart changes it. */
+/** Lists all davit containers with their start times from Docker, so that a restart is detected. */
 async function containers(nodes: readonly string[] = NODES): Promise<readonly string[]> {
   const script =
     "docker ps -q --no-trunc --filter label=davit.cluster | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort";
@@ -90,7 +91,10 @@ async function containers(nodes: readonly string[] = NODES): Promise<readonly st
   return lists.flatMap((list) => list.split("\n"));
 }
 
-/** Does something while clients use every door of every node; nothing may be lost, and no container touched. */
+/**
+ * Runs `act` while clients call the ingress and the published port on every node. Expects no failed request and no
+ * restarted container.
+ */
 async function underLoad(what: string, act: () => Promise<void>): Promise<void> {
   const before = await containers();
   expect(before).toHaveLength(2);
@@ -119,16 +123,23 @@ async function underLoad(what: string, act: () => Promise<void>): Promise<void> 
   );
   expect(ledger.failures.slice(0, 5).map((entry) => describeEntry(entry, startMs))).toEqual([]);
   expect(ledger.endedSockets).toEqual([]);
-  // another version may have other settings for the proxy: its reload ends a kept connection of each node between two answers
+  // another version may configure the proxy differently; the reload closes one keep-alive connection per node between
+  // two requests
   expect(ledger.endedKept).toBeLessThanOrEqual(NODES.length);
   expect(await containers()).toEqual(before);
 }
 
 type Victim = "the command" | "the coordinator" | "the agent of n1" | "the agent of n2";
-/** Who is killed once a line of the output begins so. A step's line comes when it is done, so it is the next one that is cut. */
+/**
+ * Names the process to kill once the output contains `line`. A step prints its line when it is done, so the kill
+ * interrupts the next step.
+ */
 type Kill = readonly [line: string, victim: Victim];
 
-/** In this order. What is not in it passes undisturbed, as the coordinator's restart and all steps of n1 do here. */
+/**
+ * The kills happen in this order. Steps that are not listed run undisturbed, such as the coordinator's restart and all
+ * steps of n1.
+ */
 const KILLS_UP: readonly Kill[] = [
   ["coordinator  upload", "the command"],
   ["n1  ready", "the coordinator"],
@@ -143,13 +154,16 @@ const KILLS_BACK: readonly Kill[] = [
   ["coordinator  restart", "the coordinator"],
 ];
 
-/** As soon as it runs: it may be about to start. */
+/** Kills a unit's main process. Waits for it first, because the unit may be just starting. */
 function killUnit(host: string, unit: string): Promise<string> {
   const pid = `pid=$(systemctl show -P MainPID ${unit})`;
   return lab.on(host, `until ${pid}; [ "$pid" != 0 ]; do sleep 0.05; done; kill -KILL "$pid"`);
 }
 
-/** Runs a command again and again until it succeeds. Whenever it fails, something was killed. */
+/**
+ * Repeats a command until it succeeds, and performs the kills meanwhile. Throws if the command fails although nothing
+ * was killed.
+ */
 async function throughKills(argv: readonly string[], kills: readonly Kill[]): Promise<void> {
   const left = [...kills];
   for (;;) {
@@ -175,7 +189,7 @@ async function throughKills(argv: readonly string[], kills: readonly Kill[]): Pr
   expect(left).toEqual([]);
 }
 
-test("a running cluster is upgraded from the last release and taken back without a lost request or a restarted container, whatever is killed meanwhile", async () => {
+test("a cluster is upgraded from the last release and downgraded again without a failed request or a restarted container, even when processes are killed", async () => {
   const old = await buildOldVersion(LAST_RELEASE);
   await cleanLab(lab);
   await lab.up(NODES.length, "ready");
@@ -186,7 +200,7 @@ test("a running cluster is upgraded from the last release and taken back without
   await underLoad("upgrade", async () => {
     await throughKills(["upgrade", "--yes"], KILLS_UP);
     expect(await versions()).toEqual([manifest.version, manifest.version, manifest.version]);
-    // the same file as before replaces nothing
+    // deploying the same Compose file again replaces nothing
     await deployShop(BINARY, image);
   });
   await underLoad("back", async () => {
@@ -196,7 +210,7 @@ test("a running cluster is upgraded from the last release and taken back without
   });
 }, 900_000);
 
-test("a host with version 0.1.0 is upgraded and taken back without a restarted container", async () => {
+test("a host with version 0.1.0 is upgraded and downgraded again without a restarted container", async () => {
   const old = await buildOldVersion("0.1.0");
   await cleanLab(lab);
   await lab.up(1, "ready");
@@ -204,7 +218,7 @@ test("a host with version 0.1.0 is upgraded and taken back without a restarted c
   const image = `${lab.registry}/web:v1`;
   await deployShop(old, image);
   const before = await containers(["n1"]);
-  // the new command line sends the old coordinator nothing that it would refuse
+  // the new CLI sends no fields that the old coordinator would reject
   const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
   await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
   await must(BINARY, ["upgrade", "--yes"]);

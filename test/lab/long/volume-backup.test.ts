@@ -1,4 +1,5 @@
-// Backups of volumes on real hosts, with the distribution's restic: to another node, back from there, and with the coordinator killed in between.
+// Tests volume backups on real hosts with the distribution's restic: backing up to another node, restoring from it, and
+// killing the coordinator during a backup.
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -17,7 +18,7 @@ const PASSWORD = "planted-password";
 const KILLED = 137;
 let cluster: Cluster;
 let stack: LabStack;
-/** The node with the volume, and the one with its backups. */
+/** `home` is the node with the volume, `other` the node with its backups. */
 let home = "";
 let other = "";
 
@@ -52,7 +53,7 @@ function backupTo(node: string): Readonly<Record<string, unknown>> {
   return { repository: `${node}:/srv/backups`, keep: { last: 2 }, password: "repository", before, after };
 }
 
-test("a schedule makes backups without a restart, the next ones send only what has changed, and the newest can be restored", async () => {
+test("a schedule backs up a volume without restarting its container, later backups are incremental, and the newest one can be restored", async () => {
   const { coordinator } = cluster;
   await lab.on(home, `head -c 30000000 /dev/urandom > ${DATA}/large; chown 999:999 ${DATA}; chmod 750 ${DATA}`);
   const containers = await stack.containers("db");
@@ -63,7 +64,8 @@ test("a schedule makes backups without a restart, the next ones send only what h
   await untilDone();
   await lab.on(home, `dd if=/dev/urandom of=${DATA}/large bs=1M count=1 seek=9 conv=notrunc`);
   const said = await coordinator.must(["volume", "backup", "safe_data"]);
-  // restic cuts files at random places, into chunks of up to 8 MiB; the change touches one at each of its ends
+  // restic splits files at unpredictable offsets into chunks of up to 8 MiB; the change can touch one chunk at each of
+  // its ends
   expect(Number(/up: ([\d.]+) MiB of 28\.6 MiB were new/.exec(said)?.[1])).toBeLessThan(18);
   expect(await lab.on(home, `cat ${DATA}/log; ls ${DATA}`)).toMatch(/^(after\n)+large\nlog$/);
   expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored: 3 files");
@@ -71,10 +73,10 @@ test("a schedule makes backups without a restart, the next ones send only what h
   expect(await lab.on(home, "docker volume ls -q")).toBe("safe_data");
 }, 900_000);
 
-test("a coordinator that is killed during a backup leaves no program paused, and makes the backup when it is back", async () => {
+test("a coordinator that is killed during a backup leaves no application paused, and completes the backup after its restart", async () => {
   const { coordinator } = cluster;
   const before = (await volume()).backup?.lastAt;
-  // the pause is short, so the host itself looks for it
+  // the pause is short, so poll for it on the host itself
   await Promise.all([
     lab.on(home, `until test -e ${DATA}/paused; do sleep 0.02; done`),
     coordinator.must(["volume", "backup", "safe_data", "--detach"]),
@@ -91,7 +93,7 @@ test("a coordinator that is killed during a backup leaves no program paused, and
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
 
-test("unreadable files fail a backup and remove no old one, and a trial restore with a cut file fails", async () => {
+test("unreadable files fail a backup without removing older snapshots, and a trial restore detects a truncated file", async () => {
   const { coordinator } = cluster;
   const wrapper = "/usr/local/bin/restic";
   const wrap = (script: string): Promise<string> =>
@@ -116,7 +118,7 @@ test("unreadable files fail a backup and remove no old one, and a trial restore 
   }
 }, 400_000);
 
-test("a volume without backups in its Compose file is backed up by command, and restic reads that without davit", async () => {
+test("a volume without backup settings can be backed up and restored by command, and plain restic can read the backup", async () => {
   const { coordinator } = cluster;
   const shop = new LabStack(cluster, "shop");
   await shop.mustDeploy({ db: { image: shop.image("v1"), volumes: ["data:/data"], stop_grace_period: "0s" } }, [
@@ -139,7 +141,7 @@ test("a volume without backups in its Compose file is backed up by command, and 
   await shop.remove();
 }, 400_000);
 
-test("the manual's Compose file and commands bring back the rows that a PostgreSQL database has lost", async () => {
+test("the manual's Compose file and commands restore rows that were deleted from a PostgreSQL database", async () => {
   const { coordinator } = cluster;
   const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");
   const blockAfter = (text: string): string => manual.split(`${text}\n\n`)[1]?.split("\n\n")[0] ?? expect.fail(text);
@@ -147,7 +149,7 @@ test("the manual's Compose file and commands bring back the rows that a PostgreS
   await coordinator.must(["deploy", "-f", "-", "--name", "shop"], { stdin, env: { DB_PASSWORD: "for-the-database" } });
   const sql = (query: string): Promise<string> =>
     coordinator.must(["service", "exec", "shop_db", "--", "psql", "-U", "postgres", "-Atc", query, "app"]);
-  // a port of the image is waited for ten seconds at most, and a busy machine needs longer to create a database
+  // davit waits at most ten seconds for an image's port, and a busy machine needs longer to create a database
   await waitUntil("the database answers", 60_000, async () => (await sql("SELECT 1").catch(String)) === "1");
   await sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
   await coordinator.must(["volume", "backup", "shop_dumps"]);
@@ -161,7 +163,7 @@ test("the manual's Compose file and commands bring back the rows that a PostgreS
   await coordinator.must(["stack", "rm", "shop", "--volumes"]);
 }, 600_000);
 
-test("nodes that cannot log in to each other make backups and moves through the coordinator", async () => {
+test("backups and volume moves go through the coordinator when the nodes cannot reach each other over SSH", async () => {
   const { coordinator } = cluster;
   const failed = "a direct copy between two nodes failed";
   expect(coordinator.log).not.toContain(failed);
@@ -181,7 +183,7 @@ test("nodes that cannot log in to each other make backups and moves through the 
   await coordinator.must(["volume", "prune", "--yes"]);
 }, 400_000);
 
-test("a backup and a restore that are killed before each of their commands in turn finish in the end, and leave no program paused", async () => {
+test("backup and restore scripts that are killed before each of their commands in turn eventually finish, and leave no application paused", async () => {
   const result = resultFile("killed", 1);
   const place = { volumeId: "killed", repository: "/srv/killed", connect: "", lockName: "here", label: "data", result };
   const hooks = { before: ["sh", "-c", ": > /data/paused"], after: ["rm", "-f", "/data/paused"] };
@@ -205,7 +207,7 @@ test("a backup and a restore that are killed before each of their commands in tu
   await lab.on(home, `RESTIC_PASSWORD=${PASSWORD} restic -r /srv/killed check`);
 }, 900_000);
 
-test("data that was lost with its node comes back on another one, whole", async () => {
+test("a volume that was lost with its node is restored intact on another node", async () => {
   const { coordinator } = cluster;
   const list = `cd ${DATA} && sha256sum large && stat -c '%a %u' .`;
   const was = await lab.on(home, list);

@@ -1,4 +1,5 @@
-// Second copies of volumes on real hosts: they follow a service that writes all the time, and take over when its host is lost.
+// Tests volume replicas on real hosts: they stay in sync with a service that writes continuously, and take over when
+// its host is lost.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
@@ -14,14 +15,17 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
-/** Counts in two files, always in the first one first: a copy that shows one moment never has more in the second. */
+/**
+ * Appends a counter to two files, always to `first` first. In a consistent snapshot, `second` never has more lines than
+ * `first`.
+ */
 const WRITER = `n=0; while read -r line; do n=$line; done < /data/first
 while :; do n=$((n+1)); echo $n >> /data/first; echo $n >> /data/second; sleep 0.02; done`;
 
 const inspect = (volume: string): Promise<VolumeView> =>
   cluster.coordinator.json<VolumeView>(["volume", "inspect", volume]);
 
-/** Lines of the files, which must be without gaps. */
+/** Returns the line count of each file, and expects that its numbers have no gaps. */
 async function linesOn(node: string, volume: string, files = ["first", "second"]): Promise<readonly number[]> {
   const texts = files.map((file) => lab.on(node, `cat /var/lib/docker/volumes/${volume}/_data/${file}`));
   return (await Promise.all(texts)).map((text) => {
@@ -36,7 +40,7 @@ async function copiedSince(volume: string, since = ""): Promise<VolumeView> {
   return await inspect(volume);
 }
 
-test("a service whose host is lost starts from the second copy, which shows one moment; its old data stays alone, and a recent copy is used by itself", async () => {
+test("after its host is lost, a service starts from a consistent volume replica, promoted by hand or automatically, and the old data becomes stale", async () => {
   const { coordinator } = cluster;
   const command = ["sh", "-c", WRITER.replaceAll("$", "$$$$")];
   const kept = new LabStack(cluster, "kept");
@@ -44,7 +48,7 @@ test("a service whose host is lost starts from the second copy, which shows one 
   await coordinator.must(["node", "pause", "n2"]);
   await coordinator.must(["node", "pause", "n3"]);
   const copied = { "x-davit": { copies: 2, copy_every: "1m" } };
-  // the service needs the second copy of its empty volume, too
+  // the service also needs a replica of its empty volume
   await kept.mustDeploy({ db: { ...db, volumes: ["data:/data", "empty:/empty"] } }, { data: copied, empty: copied });
   const auto = new LabStack(cluster, "auto");
   await auto.mustDeploy({ db }, { data: { "x-davit": { copies: 2, copy_every: "1m", auto_promote: "1h" } } });
@@ -57,7 +61,7 @@ test("a service whose host is lost starts from the second copy, which shows one 
   expect(await coordinator.must(["volume", "ls"])).toMatch(
     new RegExp(`kept_data .*n1, ${other} \\(copy, \\d+ s old\\)`),
   );
-  // a coordinator that ends while it copies leaves the earlier copy whole, and its successor goes on
+  // killing the coordinator during a sync leaves the previous replica intact, and syncing continues after the restart
   await new Promise((resolve) => setTimeout(resolve, 58_000));
   await coordinator.kill();
   await coordinator.start();
@@ -76,7 +80,7 @@ test("a service whose host is lost starts from the second copy, which shows one 
   const promoted = await coordinator.cli(["volume", "promote", "kept_data"]);
   expect(promoted.stderr).toMatch(/the copy of kept_data on n\d is \d+ \w+ old: what was written later is only on n1/);
   await kept.untilRunning("db", 1, 60_000, [other]);
-  // the second file skips a number if the copy shows the moment between the two writes
+  // check only the first file: the second skips a number if the snapshot was taken between the two writes
   await waitUntil("it counts on", 60_000, async () => ((await linesOn(other, "kept_data", ["first"]))[0] ?? 0) > more);
   await coordinator.must(["node", "confirm-dead", "n1"]);
   await auto.untilRunning("db", 1, 60_000, ["n2", "n3"]);

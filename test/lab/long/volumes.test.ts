@@ -1,4 +1,4 @@
-// The data of volumes on real hosts: how much there is, and that it goes when a user says so.
+// Tests volume data on real hosts: sizes, deletion, import and export, and moves between nodes.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +22,7 @@ afterAll(() => cluster.down());
 
 type SizedVolume = VolumeView & { readonly sizes: readonly { readonly node: string; readonly bytes?: number }[] };
 
-test("volumes are listed with their size; an old copy is deleted by a prune, and a volume that nothing uses by its name", async () => {
+test("volume ls shows sizes, volume prune deletes stale data, and volume rm deletes an unused volume", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "sized");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" };
@@ -48,7 +48,7 @@ test("volumes are listed with their size; an old copy is deleted by a prune, and
   for (const host of cluster.nodes) expect(await lab.on(host, "docker volume ls -q")).not.toContain("sized_data");
 });
 
-test("a volume that is only forgotten keeps its data, and a prune of all deletes those that no service uses", async () => {
+test("volume rm --keep-data leaves the data on the host, and volume prune --all deletes volumes that no service uses", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "left");
   const db = { image: stack.image("v1"), volumes: ["kept:/kept", "gone:/gone"], stop_grace_period: "0s" };
@@ -63,7 +63,7 @@ test("a volume that is only forgotten keeps its data, and a prune of all deletes
   await lab.on(home, "docker volume rm left_kept");
 });
 
-/** A shell script of this machine, in which `$davit` is the command line. */
+/** Runs a shell script on this machine, with `$davit` set to the CLI binary. */
 function shell(script: string, options: CommandOptions = {}): Promise<CommandResult> {
   const env = { ...cluster.coordinator.environment, davit: BINARY };
   return runCommand(["bash", "-c", `set -o pipefail; ${script}`], { ...options, env });
@@ -75,7 +75,7 @@ async function mustShell(script: string): Promise<string> {
   return stdout.trim();
 }
 
-/** Volumes of all hosts that hold data on its way. */
+/** Lists the staging volumes on all hosts, which hold data during a transfer. */
 async function incoming(): Promise<string> {
   const lists = await Promise.all(cluster.nodes.map((node) => lab.on(node, "docker volume ls -q")));
   return lists
@@ -85,7 +85,7 @@ async function incoming(): Promise<string> {
     .join(", ");
 }
 
-test("an archive becomes the data of a volume, and comes out the same; one that is cut off, or whose sender dies, changes nothing", async () => {
+test("an archive imported into a volume is exported unchanged, and a truncated, empty or interrupted import changes nothing", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "ported");
   const folder = mkdtempSync(join(tmpdir(), "davit-volumes-"));
@@ -135,16 +135,16 @@ test("an archive becomes the data of a volume, and comes out the same; one that 
   }
 });
 
-/** Counts in one file, and writes a large one anew now and then. */
+/** Appends a counter to one file, and periodically rewrites a large file. */
 const WRITER = `n=0; while read -r line; do n=$line; done < /data/count
 while :; do n=$((n+1)); echo $n >> /data/count; [ $((n % 20)) != 0 ] || dd if=/dev/urandom of=/data/large bs=3000000 count=1; sleep 0.1; done`;
 
-test("a volume moves while its service writes to it, and nothing is missing; killed at any moment, the coordinator continues", async () => {
+test("a volume moves without data loss while its service writes to it, and the move continues after the coordinator is killed", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "moved");
   const db = {
     image: stack.image("v1"),
-    // in a Compose file a dollar sign is written twice
+    // a Compose file escapes a dollar sign by doubling it
     command: ["sh", "-c", WRITER.replaceAll("$", "$$$$")],
     volumes: ["data:/data", "logs:/logs"],
     stop_grace_period: "1s",
@@ -157,7 +157,7 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
   await lab.on(first, `head -c 20000000 /dev/urandom > ${data}/fixed; echo x > ${logs}/x`);
   const sum = await lab.on(first, `sha256sum ${data}/fixed`);
   let home = cluster.nodes.find((node) => node !== first) ?? "";
-  // other data under the name of one of the volumes: the move is refused, and the service is not stopped
+  // if the target has other data under one of the volume names, the move is refused and the service is not stopped
   const containers = await lab.on(first, "docker ps -q");
   await lab.on(home, `docker volume create moved_logs && echo leftover > ${logs}/other`);
   const refused = await shell(`$davit volume move moved_data ${home} --detach`);
@@ -167,7 +167,7 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
   expect(await mustShell(`$davit volume move moved_data ${home} 2>&1`)).toContain(
     `volume moved_data moved from ${first} to ${home}`,
   );
-  // straight from node to node, with a key that is gone again
+  // the data went directly from node to node, and the one-time key has been removed
   expect(await lab.on(home, "journalctl -u ssh")).toContain(`Accepted publickey for davit from ${lab.ip(first)} `);
   expect(coordinator.log).not.toContain("a direct copy between two nodes failed");
   for (const node of [first, home]) expect(await lab.on(node, "cd /run/davit/direct; ls; cat keys")).toBe("keys\nlock");
@@ -183,7 +183,7 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
     home = to;
   }
   expect(await lab.on(home, `sha256sum ${data}/fixed; cat ${logs}/x`)).toBe(`${sum}\nx`);
-  // numbers without a gap: no line was lost, and none was written to a copy that was left behind
+  // no gap in the numbers means that no line was lost or written to the stale data on the old node
   const count = (await lab.on(home, `cat ${data}/count`)).split("\n").map(Number);
   expect(count.findIndex((number, at) => number !== at + 1)).toBe(-1);
   expect(count.length).toBeGreaterThan(50);
@@ -196,7 +196,7 @@ test("a volume moves while its service writes to it, and nothing is missing; kil
   await stack.remove();
 }, 1_200_000);
 
-test("the key of a copy between nodes leads once to the waiting program, and to no other command or port", async () => {
+test("the one-time SSH key of a direct copy connects once to the waiting program, and allows no other command or port forwarding", async () => {
   const publicKey = await lab.on("n1", "ssh-keygen -q -t ed25519 -N '' -f /root/once && cat /root/once.pub");
   const ssh = `ssh -F none -i /root/once -o BatchMode=yes -o StrictHostKeyChecking=accept-new davit@${lab.ip("n2")}`;
   const accepted = lab.shell("n2", quoteArgv(acceptArgv(publicKey, ["tr", "a-z", "A-Z"])));

@@ -1,5 +1,5 @@
-// Hosts of the lab, the last with a newer Debian, with the agent's mesh and firewall parts on them, and containers at addresses that the test gives: all that is in the
-// kernel is real, only the view is written by the test.
+// Sets up lab hosts that run the agent's mesh and firewall code, with containers at addresses that the test chooses.
+// The last host has a newer Debian. All kernel state is real; only the network view is written by the test.
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { originImage, pushOrigin } from "./origin-image.ts";
 
 const DIRECTORY = "/var/lib/davit-net";
 const APPLY_MS = 20_000;
-/** What a container or a host found at an address: the answer, or "refused", "silent", "unreachable". */
+/** The result of a call from a container or a host. `said` is "answered", "refused", "silent" or "unreachable". */
 export type Answer = { readonly said: string; readonly host: string; readonly client: string; readonly tookMs: number };
 
 export class NetworkHosts {
@@ -29,7 +29,10 @@ export class NetworkHosts {
     this.names = Array.from({ length: count }, (_, at) => `n${at + 1}`);
   }
 
-  /** Hosts, the containers' image and the program that keeps a view; each host has the bridge and a key. */
+  /**
+   * Starts the hosts and installs the containers' image and the keep-view program. Each host gets the bridge and a mesh
+   * key.
+   */
   async up(): Promise<void> {
     const { lab } = this;
     await cleanLab(lab);
@@ -61,7 +64,7 @@ export class NetworkHosts {
     return originImage(this.lab);
   }
 
-  /** Starts what keeps the view; `make` then changes it. */
+  /** Starts keep-view on every host. `applyView` then changes the view. */
   async startKeeping(): Promise<void> {
     for (const name of this.names) await this.keepOn(name);
   }
@@ -73,7 +76,7 @@ export class NetworkHosts {
     );
   }
 
-  /** Containers in a service's place: one at each endpoint's address, named by it. */
+  /** Starts one container at each endpoint address of a service, named SERVICE-NODE. */
   async run(service: ServiceRoutes, options = ""): Promise<void> {
     await Promise.all(
       service.endpoints.map(({ address, nodeId }) => {
@@ -86,14 +89,17 @@ export class NetworkHosts {
     );
   }
 
-  /** Gives every host the same services, and waits until all have put them in force; milliseconds that each firewall took. */
+  /**
+   * Sends the same services to every host and waits until all have applied them. Returns the milliseconds that each
+   * firewall took.
+   */
   async make(services: readonly ServiceRoutes[], internal: readonly string[] = []): Promise<readonly number[]> {
     const number = ++this.#number;
     await Promise.all(this.names.map((name) => this.#give(name, number, services, internal)));
     return await Promise.all(this.names.map((name) => this.#applied(name, number)));
   }
 
-  /** The same, one host after the other: hosts of a lab share processors, as those of a cluster do not. */
+  /** Like `applyView`, but one host at a time, because lab hosts share CPUs and real hosts do not. */
   async makeInTurn(services: readonly ServiceRoutes[]): Promise<readonly number[]> {
     const number = ++this.#number;
     const took: number[] = [];
@@ -115,7 +121,10 @@ export class NetworkHosts {
     await mustRun(["ssh", "-F", join(this.lab.directory, "ssh", "config"), name, keep], { stdin: `${text}\n` });
   }
 
-  /** The host itself looks, and seldom: what is measured there is not to share its processors with the looking. */
+  /**
+   * Waits until a host has applied a view. It polls on the host itself and rarely, so that polling does not distort the
+   * measured time.
+   */
   async #applied(name: string, number: number): Promise<number> {
     const looks = (APPLY_MS / 1_000) * 5;
     const look = `for i in $(seq ${looks}); do read -r line <${DIRECTORY}/applied; case "$line" in "${number} "*) break;; esac; sleep 0.2; done`;
@@ -159,12 +168,15 @@ export class NetworkHosts {
       challenges: [],
       services,
       networks: networks.map((network) => ({ kind: "network", name: network, internal: internal.includes(network) })),
-      // of tasks the firewall looks at these only
+      // the firewall reads only these fields of a task
       tasks: own.map(({ address }) => ({ address, container: {}, hostPorts: [] })) as unknown as NetworkView["tasks"],
     };
   }
 
-  /** The port of each container is bound to its address, and those of containers that ended are not. */
+  /**
+   * Waits until the anti-spoofing rules bind each container's bridge port to its address, and contain no ports of
+   * stopped containers.
+   */
   async untilSeated(node: string): Promise<void> {
     await waitUntil(`ports of ${node} are seated`, 20_000, async () => {
       const seats = await this.lab.on(node, "nft list set bridge davit addresses 2>/dev/null || true");
@@ -174,13 +186,16 @@ export class NetworkHosts {
     });
   }
 
-  /** The link's address that the engine gave a container, `web-n1`. */
+  /** Returns the MAC address that Docker gave a container, such as `web-n1`. */
   async macOf(container: string): Promise<string> {
     const inspect = `docker inspect -f '{{.NetworkSettings.Networks.davit0.MacAddress}}' ${container}`;
     return await this.lab.on(container.split("-").at(-1) ?? "", inspect);
   }
 
-  /** A container claims its neighbour's address, which the host had just asked for: the link's address that the host takes it to be at then. */
+  /**
+   * Makes a container claim its neighbour's IP address just after the host has resolved it. Returns the MAC address
+   * that the host then has for that IP address.
+   */
   async claim(container: string, address: string): Promise<string> {
     const ask = `ip -4 neigh del ${address} dev davit0; origin call tcp ${address} 8080 >/dev/null; sleep 1.2`;
     const look = `ip -4 neigh show to ${address} dev davit0 | grep -o '..:..:..:..:..:..'`;
@@ -188,7 +203,7 @@ export class NetworkHosts {
     return await this.lab.on(container.split("-").at(-1) ?? "", `${ask}; ${said} && ${look}`);
   }
 
-  /** Calls from inside a container, `web-n1`. */
+  /** Calls an address from inside a container, such as `web-n1`. */
   async from(container: string, address: string, port: number, protocol: "tcp" | "udp" = "tcp"): Promise<Answer> {
     const host = container.split("-").at(-1) ?? "";
     return readAnswer(await this.lab.on(host, `docker exec ${container} origin call ${protocol} ${address} ${port}`));
@@ -198,7 +213,7 @@ export class NetworkHosts {
     return readAnswer(await this.lab.on(host, `origin call ${protocol} ${address} ${port}`));
   }
 
-  /** From this machine, a client that is no node. */
+  /** Calls an address from this machine, which is a client outside the cluster. */
   async fromOutside(address: string, port: number, protocol: "tcp" | "udp" = "tcp"): Promise<Answer> {
     const origin = join(this.lab.directory, "origin", "bin", "origin");
     return readAnswer(await mustRun([origin, "call", protocol, address, String(port)]));

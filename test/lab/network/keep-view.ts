@@ -1,5 +1,6 @@
-// Runs on a host of the lab: the agent's own mesh and firewall parts, without an agent, make true what stands in a file, again whenever the
-// file changes. `key` prints the public half of the host's mesh key; `remove` takes everything away; `open ADDRESS` counts connections.
+// Runs on a lab host and applies the network view in a file with the agent's mesh and firewall code, but without an
+// agent. It applies the view again whenever the file changes. Subcommands: `key` prints the host's public mesh key,
+// `remove` removes the network setup, and `open ADDRESS` counts open connections.
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -59,7 +60,7 @@ async function keep(): Promise<never> {
   }
 }
 
-/** The last line of `applied` is the number of the view and how long the firewall took, or what was in the way. */
+/** Applies a view, then writes its number to the file `applied`, with the firewall's duration or the error. */
 async function make(text: string): Promise<void> {
   const { number, view } = JSON.parse(text) as { readonly number: number; readonly view: NetworkView };
   try {

@@ -1,11 +1,15 @@
-// The image of origin.c: a static program that does keep-alive, says who asked it, and ends in order.
+// Builds the image of origin.c, a static test server that supports keep-alive, reports the client's address and shuts
+// down gracefully.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Lab } from "../lab.ts";
 import { mustRun } from "../run-command.ts";
 
-/** Compiles it and pushes it to the lab's registry; where the program is, for hosts and for this machine. */
+/**
+ * Compiles the program and pushes its image to the lab's registry. Returns the program's path, for use on hosts and on
+ * this machine.
+ */
 export async function pushOrigin(lab: Lab): Promise<string> {
   const files = join(lab.directory, "origin");
   const program = join(files, "bin", "origin");
@@ -15,7 +19,6 @@ export async function pushOrigin(lab: Lab): Promise<string> {
   return program;
 }
 
-/** The image's name. */
 export function originImage(lab: Lab): string {
   return `${lab.registry}/origin:1`;
 }

@@ -1,4 +1,5 @@
-// The services of the tests of packet rules: what differs between them is who shares a network with whom, who is published, and where tasks are.
+// Defines the services for the packet rule tests. They differ in their networks, their published ports and the nodes of
+// their tasks.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../src/core/model/routes.ts";
@@ -6,7 +7,7 @@ import { endpoint, inNetworks, service } from "../../agent/firewall/views.ts";
 
 const NODES = [1, 2, 3] as const;
 
-/** A service with a task at .<last> of each of these nodes. */
+/** Returns a service with one task on each node in `on`. `last` is the last octet of each task's address. */
 export function spread(
   number: number,
   name: string,
@@ -22,7 +23,7 @@ export function spread(
   );
 }
 
-/** On all nodes, published to everybody, and at 127.0.0.1. */
+/** Runs on all nodes, with ports published on all addresses and on 127.0.0.1. */
 export const web = spread(1, "web", 10, {
   ports: [
     { published: 8_000, target: 8_080, protocol: "tcp" },
@@ -30,9 +31,9 @@ export const web = spread(1, "web", 10, {
     { published: 5_432, target: 8_080, protocol: "tcp", hostIp: "127.0.0.1" },
   ],
 });
-/** On all nodes, in a network of its own, by client. */
+/** Runs on all nodes in a separate network, and balances by client address. */
 export const other = spread(2, "other", 11, { networks: inNetworks("apart"), balance: "client" });
-/** On the third node only, published. */
+/** Runs only on the third node, with published ports. */
 export const one = spread(
   3,
   "one",
@@ -45,7 +46,7 @@ export const one = spread(
   },
   [3],
 );
-/** In an internal network, and published all the same. */
+/** Runs in an internal network, but has a published port. */
 export const closed = spread(
   4,
   "closed",
@@ -62,5 +63,5 @@ export const db = spread(
   [1, 2],
 );
 const empty = service(6, "empty", [], { ports: [{ published: 8_006, target: 8_080, protocol: "tcp" }] });
-/** All of them, and one without a task. */
+/** All services above, including one without tasks. */
 export const ALL = [web, other, one, closed, db, empty];

@@ -1,15 +1,16 @@
-// What is looked for inside the containers of compose.yaml: which keys, by which look, and what is seen when they took effect.
+// Defines the assertions for the containers of compose.yaml. Each names some Compose keys, a probe to run, and the
+// output that shows that the keys took effect.
 
 export type Look = {
   readonly keys: string;
   readonly service: string;
-  /** A script in the container, or (with inspect) a format of docker inspect. */
+  /** A script to run in the container or, if `inspect` is set, a format string for docker inspect. */
   readonly look: string;
   readonly inspect?: true;
   readonly sees: string | RegExp;
 };
 
-/** The same file of a control group in the old and in the unified hierarchy. */
+/** Returns a script that prints a cgroup file, from the v1 hierarchy or else from the unified one. */
 function group(old: string, unified: string): string {
   return `cat /sys/fs/cgroup/${old} 2>/dev/null || cat /sys/fs/cgroup/${unified}`;
 }
@@ -22,7 +23,7 @@ export const SHOWN: readonly Look[] = [
   { keys: "working_dir", service: "box", look: "pwd", sees: "/tmp" },
   { keys: "labels", service: "box", look: '{{index .Config.Labels "tier"}}', inspect: true, sees: "front" },
   { keys: "extra_hosts", service: "box", look: "grep db /etc/hosts", sees: /^10\.9\.9\.9\s+db$/ },
-  // the engine's own resolver stands in resolv.conf, and asks these
+  // resolv.conf lists Docker's embedded resolver, which forwards to these servers
   { keys: "dns", service: "box", look: "{{json .HostConfig.Dns}}", inspect: true, sees: '["10.9.9.53"]' },
   { keys: "dns_search", service: "box", look: "grep search /etc/resolv.conf", sees: "search lab.test" },
   { keys: "dns_opt", service: "box", look: "grep options /etc/resolv.conf", sees: /^options .*\bndots:3$/ },
@@ -51,7 +52,7 @@ export const SHOWN: readonly Look[] = [
     sees: "runs\n5",
   },
   {
-    // its task is healthy within the time of the deploy, and the rest is the image's
+    // the task becomes healthy within the deploy's timeout; the other settings come from the image
     keys: "healthcheck",
     service: "checked",
     look: "{{json .Config.Healthcheck}}",
@@ -88,7 +89,7 @@ export const SHOWN: readonly Look[] = [
     keys: "memswap_limit",
     service: "limits",
     look: "cat /sys/fs/cgroup/memory/memory.memsw.limit_in_bytes 2>/dev/null || cat /sys/fs/cgroup/memory.swap.max",
-    // together in the old hierarchy, swap alone in the unified one
+    // cgroup v1 counts memory plus swap, the unified hierarchy only swap
     sees: /^(134217728|67108864)$/,
   },
   { keys: "cpu_shares", service: "limits", look: group("cpu/cpu.shares", "cpu.weight"), sees: /^(333|13)$/ },
@@ -122,7 +123,7 @@ export const SHOWN: readonly Look[] = [
   { keys: "userns_mode", service: "host", look: "{{.HostConfig.UsernsMode}}", inspect: true, sees: "host" },
 ];
 
-/** Why a key's effect is not shown here. docs/compose.md says the same. */
+/** Keys whose effect cannot be verified here, with the reason. docs/compose.md lists them too. */
 export const UNSHOWN: Readonly<Record<string, string>> = {
   annotations: "the lab's engine is Docker 20.10: annotations came with 24",
   "volumes.volume.subpath": "the lab's engine is Docker 20.10: subpath came with 26",
@@ -138,7 +139,7 @@ export const UNSHOWN: Readonly<Record<string, string>> = {
   storage_opt: "overlay2 on ext4 has no sizes",
 };
 
-/** Shown by tests of their own. */
+/** Keys that have their own tests. */
 export const SHOWN_APART = [
   "blkio_config blkio_config.weight blkio_config.weight_device blkio_config.weight_device.path blkio_config.weight_device.weight",
   ...["read_bps", "read_iops", "write_bps", "write_iops"].map(

@@ -1,5 +1,5 @@
-// Without faults nothing restarts: a day without events, and restarts of the coordinator only. Also what happens when a node is drained or
-// room becomes free.
+// Tests that no container restarts without a fault: neither during an idle day nor when the coordinator restarts. Also
+// tests draining a node, and placing a task once capacity becomes free.
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
@@ -10,7 +10,7 @@ import { template } from "../../fakes/world-model.ts";
 import { Cluster } from "../world/cluster.ts";
 
 const HOUR_MS = 3_600_000;
-/** A day takes some seconds of a core; only one that hangs takes so long. */
+/** A simulated day takes a few seconds of CPU time, so only a hanging test reaches this limit. */
 const TIMEOUT_MS = 600_000;
 
 function running(seed: string, nodes = 3): Cluster {
@@ -39,8 +39,8 @@ function started(cluster: Cluster): readonly string[] {
   return cluster.nodes.flatMap((host) => host.engine.running.map((box) => box.name)).sort();
 }
 
-describe("a cluster that is left alone", { timeout: TIMEOUT_MS }, () => {
-  test("restarts nothing and replaces nothing in a day", () => {
+describe("a cluster without faults", { timeout: TIMEOUT_MS }, () => {
+  test("a cluster without faults restarts and replaces no container during a simulated day", () => {
     const cluster = running("calm");
     const before = started(cluster);
     expect(before).toHaveLength(7);
@@ -49,7 +49,7 @@ describe("a cluster that is left alone", { timeout: TIMEOUT_MS }, () => {
     expect(cluster.nodes.every((host) => cluster.running?.coordinator.isReady(host.id))).toBe(true);
   });
 
-  test("does not notice that its coordinator is killed, loses its power or is stopped, twenty times", () => {
+  test("no container restarts when the coordinator is killed, stopped or powered off twenty times", () => {
     const cluster = running("restarts");
     const before = started(cluster);
     for (let round = 0; round < 20; round++) {
@@ -65,8 +65,8 @@ describe("a cluster that is left alone", { timeout: TIMEOUT_MS }, () => {
   });
 });
 
-describe("room", { timeout: TIMEOUT_MS }, () => {
-  test("is made by a drain, and what waits for room is placed when there is some", () => {
+describe("node capacity", { timeout: TIMEOUT_MS }, () => {
+  test("a drain empties a node, and a task that waits for capacity is placed when the node is activated again", () => {
     const cluster = running("room", 2);
     const [first, second] = cluster.nodes;
     if (first === undefined || second === undefined) throw new Error("two nodes were asked for");

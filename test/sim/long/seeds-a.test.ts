@@ -1,12 +1,12 @@
-// The first hundred seeds: random clusters in a storm of faults, and at rest after it. The other hundred are in seeds-b.test.ts, for another
-// worker.
+// Runs the simulator with seeds 1 to 100: random clusters under many faults, which must then reach a steady state. The
+// next hundred seeds are in seeds-b.test.ts, so that another worker can run them.
 
 import { describe, expect, test } from "vitest";
 import { BLOCK_TIMEOUT_MS, seedBlocks, violationsOf } from "../seeds.ts";
 
-describe("a simulated cluster in a storm", () => {
+describe("a simulated cluster under random faults", () => {
   test.each(seedBlocks(1, 100))(
-    "keeps every invariant and comes to rest: seeds %i to %i",
+    "a simulated cluster under random faults keeps every invariant and reaches a steady state (seeds %i to %i)",
     (first, last) => {
       expect(violationsOf(first, last)).toEqual([]);
     },

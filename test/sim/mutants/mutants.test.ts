@@ -1,4 +1,5 @@
-// The mutants still fit the code: whether the simulator catches them is for npm run sim:mutants, which takes minutes.
+// Tests that every mutant (a deliberately injected bug) still applies to the code. Whether the simulator catches them
+// is checked by `npm run sim:mutants`, which takes minutes.
 
 import { describe, expect, test } from "vitest";
 import { FAULTS } from "../story/faults.ts";
@@ -8,9 +9,9 @@ import { mutate, readCode } from "./place.ts";
 
 const CODE = readCode();
 
-describe("a mutant", () => {
+describe("mutants", () => {
   test.each(MUTANTS.map((mutant) => [mutant.name, mutant] as const))(
-    "has its one place in the code: %s",
+    "a mutant matches exactly one place in the code and names only known faults: %s",
     (_, mutant) => {
       const { path, text } = mutate(mutant, CODE);
       expect(text).not.toBe(CODE.files.find((file) => file.path === path)?.text);
@@ -19,23 +20,23 @@ describe("a mutant", () => {
     },
   );
 
-  test("has a name of its own", () => {
+  test("every mutant has a unique name", () => {
     expect(new Set(MUTANTS.map(({ name }) => name)).size).toBe(MUTANTS.length);
   });
 });
 
-describe("the place of a mutant", () => {
+describe("mutant matching", () => {
   const mutant: Mutant = { name: "late", in: "Door.open", find: "wait(first, 1);", replace: "wait(first, 2);" };
   const inDoor = (body: string, name = "open"): string => `class Door {\n  ${name}(): void {\n    ${body}\n  }\n}\n`;
   const codeOf = (...texts: readonly string[]): ReturnType<typeof readCode> =>
     readCode(texts.map((text, at) => ({ path: `src/${at}.ts`, text })));
 
-  test("is found in whichever file its function is, however it is formatted", () => {
+  test("a mutant's target code is found in any file, however it is formatted", () => {
     const code = codeOf("const open = 1;\n", inDoor("wait(\n      first,\n      1,\n    );"));
     expect(mutate(mutant, code)).toEqual({ path: "src/1.ts", text: inDoor("wait(first, 2);") });
   });
 
-  test("is in no other function, and not there twice", () => {
+  test("applying a mutant fails if its target code is in another function or occurs twice", () => {
     expect(() => mutate(mutant, codeOf(inDoor("wait(first, 1);", "shut")))).toThrow("is there 0 times");
     expect(() => mutate(mutant, codeOf(inDoor("wait(first, 1); wait(first, 1);")))).toThrow("is there 2 times");
   });

@@ -1,17 +1,20 @@
-// How the engine is told to make the bridge, by its version: without masquerading and without filters of its own for what comes by the mesh,
-// since davit's rules do both for all nodes alike. Pure.
+// Defines the options of davit's Docker bridge network for each Docker version. They turn off Docker's masquerading and
+// its filtering of mesh traffic, because davit's own rules do both in the same way on all nodes.
 
 const MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade";
 const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
-/** From this version on the engine drops packets to containers that did not come by its own bridge, unless the bridge's mode says otherwise. */
+/**
+ * From this major version on, Docker drops packets to containers that arrive on other interfaces, unless the gateway
+ * mode allows them.
+ */
 const FIRST_WITH_FILTER = 28;
 
-/** Options of the bridge on an engine of this version ("20.10.24+dfsg1"), for links of this MTU. */
+/** Returns the bridge options for a Docker version ("20.10.24+dfsg1") and an MTU. */
 export function bridgeOptions(name: string, engineVersion: string, mtu: number): Readonly<Record<string, string>> {
   const major = Number.parseInt(engineVersion, 10);
   return {
     "com.docker.network.bridge.name": name,
-    // the address of the sender is kept between nodes; what leaves the cluster is masqueraded by davit's rules
+    // Source addresses are preserved between nodes. davit's rules masquerade traffic that leaves the cluster.
     [MASQUERADE]: "false",
     "com.docker.network.driver.mtu": String(mtu),
     ...(major >= FIRST_WITH_FILTER ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
@@ -20,11 +23,14 @@ export function bridgeOptions(name: string, engineVersion: string, mtu: number):
 
 export type BridgeFault = {
   readonly reason: string;
-  /** Rules of ours make up for it (network/firewall/engine-accept.ts): containers may stay on it. */
+  /** True if davit's firewall rules compensate for the mismatch, so that containers can stay on the bridge. */
   readonly isBearable: boolean;
 };
 
-/** What of a bridge that is there keeps nodes from reaching each other; undefined when nothing does. Its MTU is no such thing. */
+/**
+ * Returns the option mismatch of an existing bridge that blocks traffic between nodes, or undefined if there is none. A
+ * different MTU does not count.
+ */
 export function bridgeFault(
   there: Readonly<Record<string, string>>,
   wanted: Readonly<Record<string, string>>,

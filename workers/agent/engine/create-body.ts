@@ -1,6 +1,7 @@
-// One task as the engine's create request, and what of it an old engine cannot do. Pure: what the tests compare is what goes over the socket.
-// The engine never restarts anything by itself, and adds an init process only when asked. An old engine drops fields that it does not know
-// without a word, so it is asked for nothing that its API lacks.
+// Renders a task as the body of Docker's create-container request, and detects options that an old Docker does not
+// support. Old versions silently ignore unknown fields, so such options must be rejected first. Docker's own restart
+// policy is always off, and an init process is added only on request. Has no side effects, so tests see exactly what is
+// sent.
 
 import { invariant } from "../../../src/core/model/invariant.ts";
 import type {
@@ -17,13 +18,13 @@ import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { ConfigPaths, ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { defined, runtimeConfig } from "./runtime-config.ts";
 
-/** Logs on disk per container, unless the spec says otherwise: three files of 10 MB. */
+/** The default log limit per container: three files of 10 MB. */
 const DEFAULT_LOGGING = { Type: "json-file", Config: { "max-size": "10m", "max-file": "3" } };
 const NANOS_PER_CPU = 1e9;
-/** Where a container looks up whom to ask for names. */
+/** The path of the DNS resolver configuration inside a container. */
 export const RESOLV_CONF = "/etc/resolv.conf";
 
-/** The body of POST /containers/create. Absent options are left out: the engine's defaults hold. */
+/** Returns the body of POST /containers/create. Unset options are omitted, so Docker's defaults apply. */
 export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths): Readonly<Record<string, unknown>> {
   const { task } = request;
   const { container } = task;
@@ -42,7 +43,8 @@ export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths
     OpenStdin: container.openStdin,
     StopSignal: container.stopSignal,
     StopTimeout: Math.ceil(container.stopGraceMs / 1_000),
-    // probes of the agent's own replace the image's, else both would run
+    // Disable the image's health check unless the task uses it. Otherwise it would run in addition to the agent's
+    // probes.
     Healthcheck: task.health.probe.kind === "image" ? imageCheck(task) : { Test: ["NONE"] },
     ExposedPorts: Object.fromEntries(task.hostPorts.map((port) => [`${port.target}/${port.protocol}`, {}])),
     HostConfig: hostConfig(request, configs),
@@ -56,7 +58,7 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
   const { runtime, logging } = container;
   const names = configs[RESOLV_CONF];
   const made = container.mounts.filter((mount) => mount.kind === "bind" && mount.createSource === true) as BindMount[];
-  // the newer form of a mount has no other options than size and mode in most engines
+  // In most Docker versions, `Mounts` supports only size and mode for a tmpfs. Mounts with other options use `Tmpfs`.
   const tmpfs = container.mounts.filter(
     (mount) => mount.kind === "tmpfs" && mount.options !== undefined,
   ) as TmpfsMount[];
@@ -64,7 +66,7 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
     NetworkMode: container.networkMode ?? network,
     RestartPolicy: { Name: "no" },
     PortBindings: portBindings(task),
-    // the engine makes a missing source, and labels one for SELinux, only of a bind in the old form
+    // Docker creates a missing source path, and sets SELinux labels, only for binds in the older `Binds` form.
     Binds: made.length === 0 && names === undefined ? undefined : [...made.map(renderBind), ...bindNames(names)],
     Mounts: container.mounts
       .filter((mount) => !made.includes(mount as BindMount) && !tmpfs.includes(mount as TmpfsMount))
@@ -82,7 +84,10 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
   });
 }
 
-/** The body of POST /containers/{id}/update. Without swap of its own a container may use as much swap as memory, as at its making. */
+/**
+ * Returns the body of POST /containers/{id}/update. Without a swap limit, a container may use as much swap as memory,
+ * as at its creation.
+ */
 export function renderUpdateBody(
   { limits, reservations }: ResourceSpec,
   memorySwapBytes: number | undefined,
@@ -93,7 +98,7 @@ export function renderUpdateBody(
     Memory: orNothing(memoryBytes),
     MemorySwap: memoryBytes > 0 ? (memorySwapBytes ?? memoryBytes * 2) : undefined,
     MemoryReservation: orNothing(reservations.memoryBytes),
-    // of pids alone the limit can be taken away
+    // Only the pids limit can be removed from an existing container.
     PidsLimit: pids > 0 ? pids : -1,
   });
 }
@@ -138,7 +143,7 @@ function renderMount(mount: Mount, configs: ConfigPaths): Readonly<Record<string
   }
 }
 
-/** "/tmp" and "size=1048576,mode=1777,exec". */
+/** Returns a pair such as ["/tmp", "size=1048576,mode=1777,exec"]. */
 function renderTmpfs({ target, sizeBytes, mode, options = [] }: TmpfsMount): readonly [string, string] {
   const size = sizeBytes === undefined ? [] : [`size=${sizeBytes}`];
   return [target, [...size, ...(mode === undefined ? [] : [`mode=${mode.toString(8)}`]), ...options].join(",")];
@@ -146,7 +151,10 @@ function renderTmpfs({ target, sizeBytes, mode, options = [] }: TmpfsMount): rea
 
 const NANOS_PER_MS = 1e6;
 
-/** What replaces values of the image's own check. Without `Test` the engine takes everything else from the image. */
+/**
+ * Returns the overrides for the image's health check. Because `Test` is omitted, Docker takes all other values from the
+ * image.
+ */
 function imageCheck({ health, imageCheck: replaced = [] }: TaskWork): Readonly<Record<string, unknown>> | undefined {
   if (replaced.length === 0) return undefined;
   const nanos = (name: HealthTime): number | undefined =>
@@ -169,7 +177,7 @@ function bindNames(path: string | undefined): readonly string[] {
   return path === undefined ? [] : [`${path}:${RESOLV_CONF}:ro,z`];
 }
 
-/** "/srv/data:/data:ro,rslave" */
+/** Returns a bind such as "/srv/data:/data:ro,rslave". */
 function renderBind(mount: BindMount): string {
   const options = [mount.readOnly ? "ro" : "rw", ...(mount.propagation === undefined ? [] : [mount.propagation])];
   return `${mount.source}:${mount.target}:${options.join(",")}`;
@@ -202,7 +210,10 @@ const NEEDS: readonly Need[] = [
   },
 ];
 
-/** "annotations needs Docker 24 (API 1.43); the engine here speaks API 1.41", or undefined when the engine can do all. `api`: "1.41". */
+/**
+ * Returns a message that names the options of the spec that are too new for this Docker API version ("1.41"), or
+ * undefined if all are supported.
+ */
 export function lackOf(spec: ContainerSpec, api: string): string | undefined {
   const minor = Number(api.split(".")[1]);
   const lacking = NEEDS.filter((need) => minor < need.minor && need.isUsed(spec));

@@ -1,4 +1,5 @@
-// The ContainerEngine port on Docker's API over its unix socket. Each method is one or two calls; decisions are the planner's.
+// Implements the ContainerEngine port with Docker's HTTP API on its Unix socket. Each method makes one or two API
+// calls. The planner makes all decisions.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeWork } from "../../../src/core/model/work.ts";
@@ -40,16 +41,22 @@ import {
   readMembers,
 } from "./wire.ts";
 
-/** Creating waits for the disk, starting for the network and the runtime: on a busy machine with thirty at once, tens of seconds. */
+/**
+ * Creating waits for the disk, and starting waits for the network and the runtime. With thirty containers at once on a
+ * busy host, that takes tens of seconds.
+ */
 const START_TIMEOUT_MS = 120_000;
-/** Between the end of the grace and the engine's word that the container is dead. */
+/** Extra time after the grace period for Docker to report that the container has stopped. */
 const STOP_MARGIN_MS = 15_000;
-/** A stop whose grace only the container knows. */
+/** The timeout for a stop whose grace period is set only on the container. */
 const UNKNOWN_STOP_TIMEOUT_MS = 660_000;
-/** Without a line of progress for so long a pull is given up. */
+/** A pull is aborted if it reports no progress for this long. */
 const PULL_SILENCE_MS = 120_000;
 
-/** What changes a container's state. Not exec's events: a node with many command probes would hear little else. */
+/**
+ * The events that change a container's state. Exec events are excluded, because command probes would flood the stream
+ * with them.
+ */
 const EVENTS = ["create", "start", "kill", "die", "pause", "unpause", "destroy", "health_status"];
 
 export class DockerEngine implements ContainerEngine, ImageArchives {
@@ -314,7 +321,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 }
 
-/** The answer, or undefined when the engine says that there is no such thing. */
+/** Resolves with the result, or with undefined if the call fails with one of the given faults (default: not found). */
 async function unlessMissing<Answer>(
   answer: Promise<Answer>,
   faults: readonly string[] = ["not_found", "image_not_found"],

@@ -1,5 +1,5 @@
-// A command in a running container: create, start with an upgraded connection that carries input and output, resize, exit code.
-// The upgrade goes through node:http, because fetch cannot hand over its connection.
+// Runs a command in a running container (Docker's exec API). Input and output use an upgraded HTTP connection. The
+// upgrade uses node:http, because fetch cannot hand over its socket.
 
 import { request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
@@ -7,11 +7,14 @@ import { EngineError, type ExecRequest, type ExecSession } from "../../../src/po
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
 
-/** The engine writes the exit code just after it closes the connection: asked so often, this far apart. */
+/** Docker records the exit code shortly after it closes the connection, so the exit code is polled. */
 const EXIT_CODE_TRIES = 50;
 const EXIT_CODE_PAUSE_MS = 20;
 
-/** Runs a command in a container. Rejects with EngineError when it cannot be started, or the engine has not said so for `timeoutMs`. */
+/**
+ * Starts a command in a container. Rejects with an EngineError if it cannot be started, or if Docker does not confirm
+ * the start within `timeoutMs`.
+ */
 export async function startExec(
   http: EngineHttp,
   containerId: string,
@@ -56,9 +59,10 @@ export async function startExec(
     for (const chunk of decoder.push(bytes)) onOutput(chunk.stream, chunk.bytes);
   });
   const exited = closed(socket).then(() => exitCode(http, execId, what));
-  // whoever starts a command may ask for its end only later
+  // Prevent an unhandled rejection: the caller may await `exited` only later.
   exited.catch(() => {});
-  // a command that has ended already has no terminal any more; any other can do with a size that is not its user's
+  // Resizing fails if the command has already exited. Other commands still work with a wrong size, so errors are
+  // ignored.
   if (request.tty && request.cols !== undefined && request.rows !== undefined)
     await resize(request.cols, request.rows).catch(() => {});
   return {
@@ -73,7 +77,10 @@ export async function startExec(
   };
 }
 
-/** Tells a command that its terminal is gone, as the kernel would: the engine leaves a shell behind that nobody can reach any more. */
+/**
+ * Sends SIGHUP to the command, as the kernel does when a terminal closes. Docker would otherwise leave an unreachable
+ * shell running.
+ */
 async function hangUp(http: EngineHttp, execId: string): Promise<void> {
   const state = (await http.json(`/exec/${execId}/json`, { what: "end a terminal" })) as {
     readonly Running: boolean;
@@ -82,7 +89,10 @@ async function hangUp(http: EngineHttp, execId: string): Promise<void> {
   if (state.Running && state.Pid !== undefined && state.Pid > 1) process.kill(state.Pid, "SIGHUP");
 }
 
-/** The connection that carries input and output, once the engine hands it over: where a container's runtime is stuck it never does. */
+/**
+ * Resolves with the upgraded connection for input and output. It needs a timeout, because Docker never responds if the
+ * container's runtime is stuck.
+ */
 function upgrade(http: EngineHttp, path: string, body: string, what: string, timeoutMs: number): Promise<Duplex> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const upgraded = new Promise<Duplex>((resolve, reject) => {

@@ -1,5 +1,6 @@
-// Docker with what functions need. Their image is nearly empty and is created here instead of pulled. The agent's own binary, which contains the
-// runtime, and the host's C library are mounted into their containers: that costs no disk, and all of them share the same pages in memory.
+// Extends DockerEngine to run functions. Their nearly empty image is created locally instead of pulled. The agent's
+// binary, which contains the runtime, and the host's C libraries are mounted into each container. That uses no disk
+// space, and all functions share the same memory pages.
 
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, isFunction, RUNTIME_ROLE } from "../../../src/core/model/function.ts";
 import type { BindMount } from "../../../src/core/model/mounts.ts";
@@ -48,7 +49,7 @@ export class FunctionEngine extends DockerEngine {
       archive: (await new Bun.Archive(IMAGE_FILES).blob()).stream(),
       what: "create the image for functions",
     } as const;
-    // the engine may have been upgraded since the last time
+    // Docker may have been upgraded since the last call.
     await this.#http.negotiate();
     for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call)))
       checkProgress(line, call.what);
@@ -70,7 +71,9 @@ export class FunctionEngine extends DockerEngine {
     return await super.createContainer({ ...request, task: { ...task, container } }, configs);
   }
 
-  /** Their paths differ between distributions and architectures, so the host's loader is asked. */
+  /**
+   * Finds the binary's shared libraries with ldd, because their paths differ between distributions and architectures.
+   */
   async #findLibraries(): Promise<readonly string[]> {
     const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#binary]);
     if (exitCode === 0) return librariesIn(stdout);
@@ -81,7 +84,7 @@ export class FunctionEngine extends DockerEngine {
   }
 }
 
-/** The paths in the output of ldd: the libraries and the loader. Pure. */
+/** Extracts the paths of the libraries and the loader from the output of ldd. */
 export function librariesIn(output: string): readonly string[] {
   return [...new Set(output.split(/\s+/).filter((word) => word.startsWith("/")))];
 }

@@ -1,12 +1,13 @@
-// HTTP to the engine's unix socket: version negotiation, JSON in and out, errors as EngineError. No retries, no decisions.
+// An HTTP client for Docker's Unix socket. It negotiates the API version, sends and parses JSON, and throws failures as
+// EngineError. It does not retry.
 
 import { EngineError, type EngineFault } from "../../../src/ports/container-engine.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 
-/** The newest API whose fields this client was written for, and the oldest it can do with (Docker 20.10). */
+/** The newest API version that this client was written for, and the oldest that it supports (Docker 20.10). */
 const NEWEST_API = [1, 53] as const;
 const OLDEST_API = [1, 41] as const;
-/** Calls that only look or flip something: the engine answers in milliseconds, or it is stuck. */
+/** The timeout for quick calls. Docker responds to them within milliseconds unless it is stuck. */
 export const CALL_TIMEOUT_MS = 30_000;
 /** Short, so that a node whose engine hangs can report it within 10 s. */
 const PING_TIMEOUT_MS = 4_000;
@@ -15,15 +16,15 @@ export type EngineCall = {
   readonly method?: "GET" | "POST" | "DELETE";
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: unknown;
-  /** Instead of `body`: a tar archive, sent as it comes. */
+  /** A tar archive to stream instead of `body`. */
   readonly archive?: AsyncIterable<Uint8Array>;
   readonly headers?: Readonly<Record<string, string>>;
-  /** 0: none. */
+  /** 0 disables the timeout. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
-  /** "create container web.1": for the message. */
+  /** Describes the call in error messages: "create container web.1". */
   readonly what: string;
-  /** Tells what kind of failure an answer is, where the call has texts of its own. */
+  /** Classifies an error response, for calls that have their own error messages. */
   readonly faultOf?: (status: number, message: string) => EngineFault;
 };
 
@@ -35,7 +36,7 @@ export class EngineHttp {
     this.socketPath = socketPath;
   }
 
-  /** Asks for the engine's newest API version and settles on the newest that both know. */
+  /** Pings Docker and selects the newest API version that both sides support. */
   async negotiate(): Promise<void> {
     const call = { what: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
     const response = await this.#fetch("/_ping", call);
@@ -44,19 +45,19 @@ export class EngineHttp {
     this.#version = negotiatedVersion(response.headers.get("api-version") ?? "1.41");
   }
 
-  /** The API version that is spoken: "1.41". */
+  /** Returns the negotiated API version, such as "1.41". */
   async version(): Promise<string> {
     if (this.#version === undefined) await this.negotiate();
     return this.#version ?? "";
   }
 
-  /** "/v1.41/containers/json?all=1" */
+  /** Returns the versioned request path, such as "/v1.41/containers/json?all=1". */
   async path(path: string, query: Readonly<Record<string, string>> = {}): Promise<string> {
     const search = new URLSearchParams(query).toString();
     return `/v${await this.version()}${path}${search === "" ? "" : `?${search}`}`;
   }
 
-  /** The response, once it is known to be no error. The caller reads its body: `bodyOf`. */
+  /** Sends a request and returns the response, or throws on an error status. Read the body with `bodyOf`. */
   async open(path: string, call: EngineCall): Promise<Response> {
     const response = await this.#fetch(await this.path(path, call.query), call);
     if (response.status < 400) return response;
@@ -65,7 +66,7 @@ export class EngineHttp {
     throw new EngineError((call.faultOf ?? faultOf)(response.status, message), `${call.what}: ${message.trim()}`);
   }
 
-  /** The parsed JSON answer; undefined when it is empty. */
+  /** Returns the parsed JSON response, or undefined if the body is empty. */
   async json(path: string, call: EngineCall): Promise<unknown> {
     const response = await this.open(path, call);
     const text = await answerTo(call, response.text());
@@ -81,14 +82,17 @@ export class EngineHttp {
       ...(call.body === undefined ? {} : { body: JSON.stringify(call.body) }),
       ...(call.archive === undefined ? {} : { body: call.archive }),
       ...(signal === undefined ? {} : { signal }),
-      // Bun's own limit of five minutes would end a long stop or an event stream
+      // Bun's default timeout of five minutes would abort a slow stop or an event stream.
       timeout: false,
     } as RequestInit;
     return await answerTo(call, fetch(`http://engine${path}`, init));
   }
 }
 
-/** A response's body as it comes. Where it breaks off the error says of what; one that the caller gave up ends with the caller's reason. */
+/**
+ * Streams a response body. If the stream breaks, throws an EngineError that names the call. If the caller aborted it,
+ * rethrows the caller's reason.
+ */
 export async function* bodyOf(response: Response, call: EngineCall): AsyncGenerator<Uint8Array> {
   try {
     yield* response.body ?? [];
@@ -106,7 +110,7 @@ function timeoutOf({ timeoutMs = CALL_TIMEOUT_MS }: EngineCall): number {
   return timeoutMs;
 }
 
-/** What the engine answers, its head or its body; if that does not come, the error says to what. */
+/** Awaits a response or its body, and converts a failure into an EngineError that names the call. */
 async function answerTo<Answer>(call: EngineCall, answer: Promise<Answer>): Promise<Answer> {
   try {
     return await answer;
@@ -130,7 +134,7 @@ function signalOf(given: AbortSignal | undefined, timeoutMs: number): AbortSigna
   return given === undefined ? late : AbortSignal.any([given, late]);
 }
 
-/** The newest version that engine and client share. Throws when the engine is too old. */
+/** Returns the newest API version that both Docker and this client support. Throws if Docker is too old. */
 export function negotiatedVersion(engine: string): string {
   const [major = 0, minor = 0] = engine.split(".").map(Number);
   if (major < OLDEST_API[0] || (major === OLDEST_API[0] && minor < OLDEST_API[1])) {
@@ -151,7 +155,7 @@ function messageOf(text: string): string {
   }
 }
 
-/** First match wins. Texts are those of Docker 20.10 to 29. */
+/** The first match wins. The messages are those of Docker 20.10 to 29. */
 const FAULTS: readonly { readonly fault: EngineFault; readonly status?: number; readonly text: RegExp }[] = [
   { fault: "image_not_found", text: /no such image/i },
   {
@@ -164,7 +168,7 @@ const FAULTS: readonly { readonly fault: EngineFault; readonly status?: number; 
   { fault: "invalid", status: 400, text: /(?:)/ },
 ];
 
-/** What kind of failure an engine's answer is. */
+/** Classifies an error response from Docker. */
 export function faultOf(status: number, message: string): EngineFault {
   for (const rule of FAULTS) {
     if ((rule.status === undefined || rule.status === status) && rule.text.test(message)) return rule.fault;

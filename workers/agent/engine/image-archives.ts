@@ -1,11 +1,11 @@
-// Images into the engine and out of it as archives, like `docker load` and `docker save`.
+// Imports and exports images as tar archives, like `docker load` and `docker save`.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { bodyOf, type EngineHttp } from "./http-client.ts";
 import { checkProgress, readJsonLines } from "./streams.ts";
 
-/** From the archive's last byte until the engine has unpacked it: tens of GiB on a slow disk. */
+/** How long Docker may take to unpack an archive after its last byte. Allows for tens of GiB on a slow disk. */
 const UNPACK_MS = 1_800_000;
 
 export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Array>): Promise<void> {

@@ -1,9 +1,12 @@
-// Names of images: the registry they come from, and name and tag as the engine's pull wants them. Pure.
+// Parses image references into registry, repository and tag, and builds the authentication header for Docker's pull
+// API.
 
 import { registryKey } from "../../../src/core/model/registry-key.ts";
 import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
 
-/** The registry as its login is stored by: "docker.io" for short names, as the docker command does. */
+/**
+ * Returns the registry key under which the image's login is stored. Short names give "docker.io", as in the Docker CLI.
+ */
 export function registryOf(reference: string): string {
   const [first = "", ...rest] = reference.split("/");
   const isHost = rest.length > 0 && (/[.:A-Z]/.test(first) || first === "localhost");
@@ -11,8 +14,9 @@ export function registryOf(reference: string): string {
 }
 
 /**
- * The header by which the engine is told a login. It wants base64url with its padding, and pulls without any login when it cannot read it.
- * With images in containerd it sends the login only to the registry that is named in it; Docker Hub is named by its old address.
+ * Returns the value of the X-Registry-Auth header. Docker requires padded base64url, and silently pulls without a login
+ * if it cannot decode the value. With the containerd image store, it sends the login only to the registry in
+ * `serveraddress`, where Docker Hub needs its legacy address.
  */
 export function registryAuth(reference: string, { username, password }: RegistryLogin): string {
   const registry = registryOf(reference);
@@ -21,7 +25,9 @@ export function registryAuth(reference: string, { username, password }: Registry
   return text.padEnd(Math.ceil(text.length / 4) * 4, "=");
 }
 
-/** Repository, and tag or digest; "latest" when neither is given. Beside a digest a tag says nothing and is dropped. */
+/**
+ * Splits a reference into the repository and the tag or digest (default: "latest"). If it has both, the tag is dropped.
+ */
 export function splitReference(reference: string): { readonly repository: string; readonly tag: string } {
   const at = reference.indexOf("@");
   if (at !== -1) return { ...splitReference(reference.slice(0, at)), tag: reference.slice(at + 1) };

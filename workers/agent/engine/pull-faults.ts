@@ -1,9 +1,12 @@
-// What an engine's answer to a pull means: the image is not there, the registry refuses, or it does not deliver at the moment. The texts are
-// those of Docker 20.10 to 29, with its own image store and with containerd's. Pure.
+// Classifies the error of an image pull: image not found, access denied, or registry temporarily unavailable. The
+// messages are those of Docker 20.10 to 29, with both the classic and the containerd image store.
 
 import type { EngineFault } from "../../../src/ports/container-engine.ts";
 
-/** First match wins. A registry that wants a login says the same of images that it does not have: that is a refusal. */
+/**
+ * The first match wins. A registry that requires a login also denies access to images that do not exist, so that counts
+ * as `registry_denied`.
+ */
 const FAULTS: readonly { readonly fault: EngineFault; readonly text: RegExp }[] = [
   {
     fault: "registry_denied",
@@ -18,13 +21,13 @@ const FAULTS: readonly { readonly fault: EngineFault; readonly text: RegExp }[] 
     text: /dial tcp|lookup .* (no such host|on )|connection (refused|reset)|timeout|tls: |x509: |context deadline exceeded|no route to host|network is unreachable|request canceled|\bEOF\b/i,
   },
   {
-    // a limit of pulls, or a registry that is being worked on
+    // A rate limit, or a registry under maintenance.
     fault: "registry_unreachable",
     text: /too ?many ?requests|rate limit|service unavailable|\bunavailable:|status\b.*: (429|5\d\d)\b|HTTP (429|5\d\d) response/i,
   },
 ];
 
-/** What kind of failure a pull's answer is. */
+/** Classifies the error message of a pull. */
 export function pullFaultOf(message: string): EngineFault {
   return FAULTS.find(({ text }) => text.test(message.trim()))?.fault ?? "failed";
 }

@@ -1,17 +1,17 @@
-// Output of containers, bounded: of a command that a probe or a hook runs in one, and the last lines of one that failed. The engine has no way to
-// end a command: one that is late goes on until its container stops.
+// Captures a limited amount of container output: from a probe's or hook's command, or the last log lines of a failed
+// container. Docker cannot kill an exec, so a command that times out keeps running until its container stops.
 
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError, type ExecRequest } from "../../../src/ports/container-engine.ts";
 
 export type CommandEnd = {
-  /** Undefined when it had not ended in time. */
+  /** Undefined if the command timed out. */
   readonly exitCode: number | undefined;
-  /** The end of its output, trimmed, at most MAX_OUTPUT_BYTES. */
+  /** The last MAX_OUTPUT_BYTES of the output, trimmed. */
   readonly output: string;
 };
 
-/** Runs a command for at most `timeoutMs`. Rejects with EngineError when it cannot be started. */
+/** Runs a command and waits at most `timeoutMs` for it. Rejects with an EngineError if it cannot be started. */
 export async function runCommand(
   engine: ContainerEngine,
   clock: Clock,
@@ -35,19 +35,22 @@ export async function runCommand(
   }
 }
 
-/** "curl -f localhost: exit code 7: refused", for a command that failed or was late. */
+/** Describes a command that failed or timed out: "curl -f localhost: exit code 7: refused". */
 export function describeEnd(command: string, end: CommandEnd, timeoutMs: number): string {
   const how = end.exitCode === undefined ? `no end within ${timeoutMs / 1_000} s` : `exit code ${end.exitCode}`;
   return `${command}: ${how}${end.output === "" ? "" : `: ${end.output}`}`;
 }
 
 const LINES = 20;
-/** What a status may carry over the control stream: a screenful. */
+/** The limit for output in a task status, which is sent over the control stream. It is about one screen of text. */
 export const MAX_OUTPUT_BYTES = 4 * 1024;
-/** Lines may be long: no more of them is read than this. */
+/** Limits the bytes read, because log lines can be very long. */
 const MAX_READ_BYTES = 64 * 1024;
 
-/** At most LINES lines and MAX_OUTPUT_BYTES, the newest kept; empty when the engine keeps no logs of it. */
+/**
+ * Returns the last MAX_LOG_LINES lines of a container's log, cut to MAX_OUTPUT_BYTES. Returns "" if Docker has no logs
+ * for it.
+ */
 export async function lastLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
   const parts: Uint8Array[] = [];
   let bytes = 0;
@@ -70,7 +73,7 @@ export async function lastLines(engine: ContainerEngine, containerId: string, tt
   return endOfText(parts.map((part) => new TextDecoder().decode(part)).join(""));
 }
 
-/** The newest MAX_OUTPUT_BYTES of a text, beginning at a line where it can. */
+/** Returns the last MAX_OUTPUT_BYTES of a text, starting at a line boundary if possible. */
 export function endOfText(text: string): string {
   const trimmed = text.trimEnd();
   const bytes = new TextEncoder().encode(trimmed);

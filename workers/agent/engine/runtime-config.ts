@@ -1,11 +1,13 @@
-// The options that go to the engine as they are, in its own words: the rest of HostConfig. Pure.
+// Maps the runtime options that davit passes through unchanged to the fields of Docker's HostConfig.
 
 import type { BlockIoLimits, DeviceRate, DeviceRequest } from "../../../src/contract/container.ts";
 import type { RuntimeOptions } from "../../../src/core/model/service-spec.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** HostConfig fields of a spec's runtime options. Absent options are left out: the engine's defaults hold. */
+/**
+ * Returns the HostConfig fields for a spec's runtime options. Unset options are omitted, so Docker's defaults apply.
+ */
 export function runtimeConfig(runtime: RuntimeOptions): Fields {
   return defined({
     CapAdd: runtime.capAdd,
@@ -84,7 +86,7 @@ function blockIo(limits: BlockIoLimits = {}): Fields {
   };
 }
 
-/** The fields that have a value. */
+/** Returns the fields without those that are undefined. */
 export function defined(fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }

@@ -1,19 +1,20 @@
-// The two formats in which the engine streams. Events and progress of pulls are JSON texts, one per line. Logs and exec of a container without
-// a terminal are frames: [1 byte stream][3 bytes 0][4 bytes length, big endian][payload]. With a terminal the bytes come raw, as stdout.
+// Decodes Docker's two streaming formats. Events and pull progress are JSON lines. Logs and exec output of a container
+// without a terminal are frames: [1 byte stream][3 bytes 0][4 bytes length, big endian][payload]. With a terminal, the
+// output is raw and counts as stdout.
 
 import { EngineError, type EngineFault, type LogChunk } from "../../../src/ports/container-engine.ts";
 
 const HEADER_BYTES = 8;
-/** A stream of the engine's own: why it cannot give the rest, such as logs that are damaged. */
+/** The stream type of Docker's own errors, for example about damaged logs. */
 const ENGINE_ERROR = 3;
 const ENGINE_SAYS = new TextEncoder().encode("davit: the container engine says: ");
-/** Docker cuts at 16 KiB; anything far larger is not this format. */
+/** Docker splits payloads at 16 KiB, so a far larger length means that the data is not in this format. */
 const MAX_PAYLOAD_BYTES = 64 * 1024 * 1024;
 
 export class LogFrameDecoder {
   #rest: Uint8Array = new Uint8Array(0);
 
-  /** Whole payloads so far. A payload in parts waits for its end. Throws EngineError on what cannot be a frame. */
+  /** Returns the complete payloads and buffers an incomplete one. Throws an EngineError on an invalid frame header. */
   push(chunk: Uint8Array): LogChunk[] {
     const bytes = this.#rest.length === 0 ? chunk : join(this.#rest, chunk);
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -41,10 +42,10 @@ function join(a: Uint8Array, b: Uint8Array): Uint8Array {
   joined.set(b, a.length);
   return joined;
 }
-/** A line longer than this is not from an engine that we know. */
+/** No known Docker version sends longer lines. */
 const MAX_LINE_CHARS = 4 * 1024 * 1024;
 
-/** Each line's value, as it comes. Throws on a line that is not JSON. */
+/** Yields the parsed value of each line as it arrives. Throws on a line that is not JSON. */
 export async function* readJsonLines(body: AsyncIterable<Uint8Array>): AsyncGenerator<unknown> {
   const decoder = new TextDecoder();
   let rest = "";
@@ -60,7 +61,7 @@ export async function* readJsonLines(body: AsyncIterable<Uint8Array>): AsyncGene
   if (rest.trim() !== "") yield JSON.parse(rest);
 }
 
-/** `error` is the older name of what `errorDetail` says. */
+/** `error` is the older form of `errorDetail.message`. */
 type ProgressLine = {
   readonly status?: string;
   readonly stream?: string;
@@ -68,14 +69,17 @@ type ProgressLine = {
   readonly errorDetail?: { readonly message?: string };
 };
 
-/** The status in a line of a pull, an import or a load. Throws if the line tells of a failure: the HTTP status was 200 all the same. */
+/**
+ * Returns the status in a progress line of a pull, import or load. Throws if the line reports a failure, which Docker
+ * does despite HTTP status 200.
+ */
 export function checkProgress(
   line: unknown,
   what: string,
   faultOf: (message: string) => EngineFault = () => "failed",
 ): string | undefined {
   const { status, stream, error, errorDetail } = line as ProgressLine;
-  // containerd's store tells of a failed unpacking in an ordinary line
+  // The containerd image store reports a failed unpack in an ordinary line.
   const said = errorDetail?.message ?? error ?? (stream?.startsWith("Error unpacking") === true ? stream : undefined);
   if (said !== undefined) throw new EngineError(faultOf(said), `${what}: ${said.trim()}`);
   return status;

@@ -1,4 +1,5 @@
-// The parts of Docker's answers that are read, and how they become the port's shapes. Pure.
+// Defines the fields of Docker's API responses that the agent reads, and converts them to the types of the
+// ContainerEngine port.
 
 import { parsePort } from "../../../src/core/facts/ports.ts";
 import type {
@@ -24,7 +25,7 @@ export type InspectJson = {
   readonly Config: {
     readonly Labels?: Readonly<Record<string, string>>;
     readonly Tty?: boolean;
-    /** By "8080/tcp". */
+    /** Keyed by port and protocol: "8080/tcp". */
     readonly ExposedPorts?: Readonly<Record<string, unknown>> | null;
   };
   readonly NetworkSettings?: { readonly SandboxKey?: string };
@@ -79,7 +80,7 @@ export type EventJson = {
   readonly timeNano?: number;
 };
 
-/** Undefined for what is about no container. */
+/** Returns undefined for an event that is not about a container. */
 export function readEvent({ Action = "", Actor, timeNano }: EventJson): EngineEvent | undefined {
   if (Actor?.ID === undefined) return undefined;
   const event = { kind: "container", action: Action, containerId: Actor.ID } as const;
@@ -88,7 +89,7 @@ export function readEvent({ Action = "", Actor, timeNano }: EventJson): EngineEv
   return { ...event, signal: { number, atMs: timeNano / 1e6 } };
 }
 
-/** From GET /networks/{name}: addresses come with the length of their prefix. */
+/** Converts the response of GET /networks/{name}. Removes the prefix length from the addresses. */
 export function readMembers(json: NetworkJson): readonly NetworkMember[] {
   return Object.entries(json.Containers ?? {}).map(([containerId, { IPv4Address = "", MacAddress = "" }]) => ({
     containerId,
@@ -97,7 +98,7 @@ export function readMembers(json: NetworkJson): readonly NetworkMember[] {
   }));
 }
 
-/** From GET /containers/json. */
+/** Converts an entry in the response of GET /containers/json. */
 export function readListed(json: ListJson): EngineContainer {
   return {
     id: json.Id,
@@ -108,7 +109,7 @@ export function readListed(json: ListJson): EngineContainer {
   };
 }
 
-/** From GET /containers/{id}/json. */
+/** Converts the response of GET /containers/{id}/json. */
 export function readContainer(json: InspectJson): EngineContainer {
   const { State } = json;
   const { Pid: pid = 0 } = State;
@@ -149,7 +150,7 @@ function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
   return { status: health.Status as "starting" | "healthy" | "unhealthy", answer };
 }
 
-/** From GET /images/{name}/json. */
+/** Converts the response of GET /images/{name}/json. */
 export function readImage(json: ImageJson): EngineImage {
   const digest = json.RepoDigests?.[0]?.split("@")[1];
   const test = json.Config?.Healthcheck?.Test ?? [];
@@ -164,7 +165,7 @@ export function readImage(json: ImageJson): EngineImage {
   };
 }
 
-/** RFC 3339 with nanoseconds; Docker writes year 1 for "never". */
+/** Parses an RFC 3339 time with nanoseconds. Returns undefined for year 1, which Docker uses for "never". */
 function readTime(text: string): number | undefined {
   const ms = Date.parse(text);
   return Number.isNaN(ms) || ms <= 0 ? undefined : ms;

@@ -1,4 +1,5 @@
-// Unpacks the bundle of a function and loads it. Bundles are compressed, because the coordinator keeps ten versions of each in memory.
+// Unpacks and loads a function's bundle. Bundles are compressed because the coordinator keeps ten versions of each in
+// memory.
 
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { BUNDLE_MAIN, PACKED } from "../../../src/core/model/function.ts";
@@ -13,7 +14,7 @@ export type Handlers = {
   readonly websocket?: Bun.WebSocketHandler<unknown>;
 };
 
-/** Returns a new temporary folder with the files of the bundle. */
+/** Decompresses the bundle's files into a new temporary folder and returns its path. */
 export function unpack(packed: string): string {
   const folder = realpathSync(mkdtempSync(`${process.env["TMPDIR"] ?? "/tmp"}/function-`));
   for (const name of readdirSync(packed).filter((each) => each.endsWith(PACKED)))
@@ -24,7 +25,7 @@ export function unpack(packed: string): string {
   return folder;
 }
 
-/** Runs the top level of the user's code. */
+/** Imports the bundle, which runs the top level of the user's code. */
 export async function loadHandlers(folder: string): Promise<Handlers> {
   const path = [folder, BUNDLE_MAIN].join("/");
   const loaded = (await import(path)) as { readonly default?: Handlers | null };

@@ -1,5 +1,5 @@
-// Calls a function's `fetch` for one request. If it throws, answers with something else than a response or takes too long, the caller gets a
-// status without details, and the owner a log line with them.
+// Calls a function's `fetch` handler for one request. If the handler throws, times out or returns something other than
+// a Response, the client gets an error status without details, and the details are logged.
 
 import type { CallContext, Handlers } from "./bundle.ts";
 
@@ -11,23 +11,26 @@ export type HandlerInput = {
   readonly background: Background;
   readonly timeoutMs: number;
   readonly report: Report;
-  /** Calls `run` once after the delay. The result cancels it. */
+  /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly after: (delayMs: number, run: () => void) => () => void;
 };
 
 const LATE = Symbol("late");
 
-/** The result resolves with undefined for a request that became a WebSocket, and never rejects. */
+/**
+ * Creates the request handler. It never rejects, and resolves with undefined if the request was upgraded to a
+ * WebSocket.
+ */
 export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {
   const { handlers, background, timeoutMs, report } = input;
   return async (request, env) => {
     if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
     const { method, url, headers } = request;
-    // the ingress has ended TLS, but links and redirects need the address that the client used
+    // the ingress terminates TLS, but links and redirects need the URL that the client used
     if (headers.get("x-forwarded-proto") === "https")
       Object.defineProperty(request, "url", { value: url.replace(/^http:/, "https:") });
     const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
-    // without the query, which may hold secrets
+    // omit the query, which may contain secrets
     const what = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
     try {
       const answer = await inTime(input, handlers.fetch(request, env, background.context));
@@ -51,7 +54,10 @@ function inTime({ after, timeoutMs }: HandlerInput, answer: unknown): unknown {
   return Promise.race([answer, late.promise]).finally(after(timeoutMs, () => late.resolve(LATE)));
 }
 
-/** Work that handlers pass to `waitUntil`: it goes on after the answer, and the process waits for it before it exits. */
+/**
+ * Tracks the promises that handlers pass to `waitUntil`. They keep running after the response, and the process waits
+ * for them before it exits.
+ */
 export class Background {
   readonly context: CallContext;
   readonly #pending = new Set<Promise<unknown>>();
@@ -71,7 +77,7 @@ export class Background {
     };
   }
 
-  /** Waits for all work; false if some of it failed. */
+  /** Waits for all pending promises. Returns false if any of them failed. */
   async finish(): Promise<boolean> {
     while (this.#pending.size > 0) await Promise.all(this.#pending);
     return !this.#hasFailed;

@@ -1,16 +1,20 @@
-// The runtime of functions: `davit run-function FOLDER` loads a bundle, then serves its `fetch` or calls its `scheduled` once. It is the first
-// process of a function's container, and `davit function dev` runs it on the user's machine.
+// Implements the function runtime: `davit run-function FOLDER` loads a bundle, then serves its `fetch` handler or calls
+// its `scheduled` handler once. It is PID 1 in a function's container, and `davit function dev` runs it on the user's
+// machine.
 
 import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
 import { type Handlers, loadHandlers, unpack } from "./bundle.ts";
 import { Background, createHandler, type Report } from "./handler.ts";
 import { Vitals } from "./vitals.ts";
 
-/** Less than the minute after which a task that does not listen counts as ready. */
+/** Shorter than the one minute after which a task counts as ready even if it does not listen. */
 const LOAD_WITHIN_MS = 30_000;
-/** Options of Bun's own server that a default export may have, and that davit decides. */
+/** Options of Bun.serve that a default export may contain. davit ignores them and uses its own values. */
 const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
-/** Lines in the text of an error: an excerpt of the bundle, whose numbers are not those of the source, and calls inside davit. */
+/**
+ * Matches the lines to remove from an error's text: the code excerpt, whose line numbers refer to the bundle, and stack
+ * frames inside davit.
+ */
 const NOT_THE_USERS = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
 const ENDED_BY_SIGTERM = 143;
 
@@ -24,7 +28,7 @@ export async function runFunction([packed = ".", ...command]: readonly string[])
     console.error(["davit", text, ...shown].join(": "));
   };
   if (command.length > 0) report(`the command '${command.join(" ")}' has no effect on a function`);
-  // the first process of a container ignores signals for which it has no handler
+  // PID 1 ignores signals for which it has no handler
   const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
   try {
     folder = unpack(packed);
@@ -59,19 +63,19 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   const timeoutMs = Number(setting("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
   const localPort = setting("localPort");
   const port = Number(localPort ?? FUNCTION_PORT);
-  // `davit function dev` may be killed
+  // exit if the parent process, `davit function dev`, is killed
   if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
   const vitals = Vitals.watched({ port, timeoutMs, loadWithinMs: LOAD_WITHIN_MS });
   const handlers = await loadHandlers(folder);
   const hasSchedule = setting("hasSchedule") !== undefined;
   if (!isComplete(handlers, hasSchedule, report)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule) report("scheduled is not called: there is no schedule");
-  // a Hono app has a list of its own routes
+  // arrays are not options: a Hono app has its own `routes` array
   const ignored = Object.entries(handlers).filter(
     ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
   );
   for (const [key] of ignored) report(`'${key}' of the default export has no effect`);
-  // one forgotten promise must not end the requests of other callers
+  // one unhandled error must not abort the requests of other clients
   process.on("unhandledRejection", (error) => report("a promise was rejected and not handled", error));
   process.on("uncaughtException", (error) => report("an error was not caught", error));
   const background = new Background(report);
@@ -85,7 +89,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
     port,
     development: false,
     reusePort: false,
-    // callers close idle connections: a server that does so may lose a request that is on its way
+    // let clients close idle connections: a server that closes them may lose a request in transit
     idleTimeout: 0,
     websocket: handlers.websocket ?? { message: () => undefined },
     fetch: (request) => vitals.during(server.requestIP(request), () => handle(request, env)),
@@ -107,7 +111,10 @@ function isComplete(handlers: Handlers, hasSchedule: boolean, report: Report): b
   return false;
 }
 
-/** Code for Cloudflare Workers expects variables as the second argument of `fetch`, code for Bun the server. This is both. */
+/**
+ * Builds the second argument of `fetch`. Code for Cloudflare Workers expects environment variables there, and code for
+ * Bun expects the server, so it provides both.
+ */
 function environmentOf(server: Bun.Server<unknown>): object {
   const methods = (["upgrade", "requestIP", "publish"] as const).map((name) => [
     name,

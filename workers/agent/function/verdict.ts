@@ -1,23 +1,26 @@
-// Decides when the watchdog ends a function, and finds the connections of its callers in the kernel's table. Pure.
+// Decides when the watchdog must kill a function, and finds its clients' connections in the kernel's TCP table. Pure.
 
 import { beatMs, type Caller, type WatchLimits } from "./vitals.ts";
 
-/** The rest is for the kernel's own needs, and for what the function takes between two looks. */
+/**
+ * The usable fraction of the memory limit. The rest is for the kernel, and for memory that the function allocates
+ * between two checks.
+ */
 const USABLE_SHARE = 0.85;
 
 export type Signs = {
   readonly isLoaded: boolean;
-  /** Since the last heartbeat, or since the start. */
+  /** Time since the last heartbeat, or since the start. */
   readonly silentMs: number;
   readonly usedBytes: number;
-  /** Infinity without a limit. */
+  /** Infinity if there is no limit. */
   readonly limitBytes: number;
 };
 
-/** `status` and `body` are for callers, `line` for the log. */
+/** `status` and `body` are sent to waiting clients, and `line` is logged. */
 export type Verdict = { readonly status: string; readonly body: string; readonly line: string };
 
-/** Undefined if the function may go on. */
+/** Returns the reason to kill the function, or undefined if it may keep running. */
 export function judge({ isLoaded, silentMs, usedBytes, limitBytes }: Signs, limits: WatchLimits): Verdict | undefined {
   if (usedBytes > limitBytes * USABLE_SHARE)
     return {
@@ -40,7 +43,10 @@ function mib(bytes: number): number {
   return Math.round(bytes / 1_048_576);
 }
 
-/** Who is connected to a local port, by the inode of the socket. `table`: /proc/net/tcp of a little-endian machine. */
+/**
+ * Returns the clients connected to a local port, by socket inode. `table` is the content of /proc/net/tcp on a
+ * little-endian machine.
+ */
 export function callersIn(table: string, localPort: number): ReadonlyMap<string, Caller> {
   const callers = new Map<string, Caller>();
   for (const line of table.split("\n")) {

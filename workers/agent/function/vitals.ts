@@ -1,16 +1,16 @@
-// Memory that a function's thread shares with its watchdog: a heartbeat, and which callers wait for an answer. Messages would not do, because a
-// thread in an endless loop sends none.
+// Manages the memory that a function's thread shares with its watchdog: a heartbeat counter, and the clients that wait
+// for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
 export type WatchLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
 export type WatchOrder = WatchLimits & { readonly memory: SharedArrayBuffer };
 export type Caller = { readonly address: string; readonly port: number };
 
-/** The first cells hold the IPv4 address of the caller that waits, by its port. */
+/** The first cells are indexed by client port. Each holds the IPv4 address of the waiting client. */
 const PORTS = 65_536;
 const BEATS = PORTS;
 const REQUESTS = PORTS + 1;
 
-/** The time between two heartbeats. */
+/** Returns the interval between heartbeats. */
 export function beatMs(timeoutMs: number): number {
   return Math.min(1_000, timeoutMs / 4);
 }
@@ -22,7 +22,7 @@ export class Vitals {
     this.#cells = new Int32Array(memory);
   }
 
-  /** Starts the watchdog, which is an entry point of its own in the binary. */
+  /** Creates the shared memory and starts the watchdog thread, which has its own entry point in the binary. */
   static watched(limits: WatchLimits): Vitals {
     const memory = new SharedArrayBuffer((REQUESTS + 1) * Int32Array.BYTES_PER_ELEMENT);
     const path = import.meta.url.includes("/$bunfs/") ? "./workers/agent/function/watchdog.js" : "./watchdog.ts";
@@ -37,12 +37,12 @@ export class Vitals {
     setInterval(() => Atomics.add(this.#cells, BEATS, 1), beatMs(timeoutMs));
   }
 
-  /** 0 while the function loads. */
+  /** The number of heartbeats so far. It is 0 while the function is loading. */
   get beats(): number {
     return Atomics.load(this.#cells, BEATS);
   }
 
-  /** Notes that a caller waits until `answer` is done. */
+  /** Marks the caller as waiting while `respond` runs. */
   async during<Answer>(caller: Caller | null, answer: () => Promise<Answer>): Promise<Answer> {
     const { address, port } = caller ?? { address: "", port: 0 };
     Atomics.store(this.#cells, port, numberOf(address));
@@ -59,7 +59,7 @@ export class Vitals {
     return port !== 0 && Atomics.load(this.#cells, port) === numberOf(address);
   }
 
-  /** Blocks this thread while no request is being handled, at most for this time. */
+  /** Blocks this thread until a request is being handled, or until the timeout. */
   awaitRequest(atMostMs: number): void {
     Atomics.wait(this.#cells, REQUESTS, 0, atMostMs);
   }

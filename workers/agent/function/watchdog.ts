@@ -1,13 +1,14 @@
-// A second thread that ends a function which blocks its own thread or is about to run out of memory. It first answers the waiting callers,
-// directly on their sockets. Without an answer the ingress would repeat the request at the other replicas, and end them too.
+// Runs in a second thread and kills a function that blocks its thread or is about to run out of memory. It first
+// responds to waiting clients directly on their sockets. Without a response, the ingress would retry the request on the
+// other replicas and kill them too.
 
 import { readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
 import { callersIn, judge, type Verdict } from "./verdict.ts";
 import { beatMs, Vitals, type WatchOrder } from "./vitals.ts";
 
-/** While requests are handled. A program fills about 10 MB of memory in this time. */
+/** The check interval while requests are being handled. A program can fill about 10 MB of memory in this time. */
 const LOOK_MS = 10;
-/** With cgroup v2 and v1. The limit may change while the container runs. */
+/** The memory limit files of cgroup v2 and v1. The limit may change while the container runs. */
 const LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 async function guard(order: WatchOrder): Promise<void> {
@@ -15,7 +16,7 @@ async function guard(order: WatchOrder): Promise<void> {
   const verdict = watch(vitals, order);
   writeSync(2, `davit: ${verdict.line}\n`);
   answerCallers(vitals, order.port, verdict);
-  // process.exit would end this thread only, and the first process of a container cannot kill itself
+  // process.exit would end only this thread. SIGKILL has no effect on a container's PID 1, so _Exit is the fallback.
   process.kill(process.pid, "SIGKILL");
   const { dlopen } = await import("bun:ffi");
   dlopen("libc.so.6", { _Exit: { args: ["i32"] } }).symbols["_Exit"](1);
@@ -31,7 +32,7 @@ function watch(vitals: Vitals, order: WatchOrder): Verdict {
     vitals.awaitRequest(pauseMs);
     Bun.sleepSync(LOOK_MS);
     const { beats } = vitals;
-    // time in which the whole container was paused does not count
+    // cap the increment, so that time in which the whole container was paused does not count
     silentMs = beats === seen ? silentMs + Math.min(performance.now() - beforeMs, pauseMs + LOOK_MS) : 0;
     if (beats !== seen) limitBytes = readLimit();
     seen = beats;
@@ -44,7 +45,7 @@ function readLimit(): number {
   return Math.min(...LIMIT_FILES.map((path) => Number(textOf(path)) || Infinity));
 }
 
-/** Without the pages of the binary, which the kernel can drop. */
+/** Returns the anonymous memory in use. This excludes the pages of the binary, which the kernel can drop. */
 function readUsed(): number {
   return Number(/RssAnon:\s*(\d+)/.exec(textOf("/proc/self/status"))?.[1] ?? 0) * 1_024;
 }
@@ -57,12 +58,12 @@ function answerCallers(vitals: Vitals, port: number, { status, body }: Verdict):
       const caller = callers.get(/^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/self/fd/${file}`))?.[1] ?? "");
       if (caller !== undefined && vitals.isWaiting(caller)) writeSync(Number(file), answer);
     } catch {
-      // the connection has ended meanwhile
+      // the connection has been closed in the meantime
     }
   }
 }
 
-/** Empty if this system has no such file. */
+/** Returns an empty string if the file cannot be read. */
 function textOf(path: string): string {
   try {
     return readFileSync(path, "latin1");

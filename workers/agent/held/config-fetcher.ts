@@ -1,19 +1,20 @@
-// Fetches configs over the control stream, part by part: each part is asked for once the one before it is here, so that heartbeats and grants
-// pass between them, however large the config. One fetcher belongs to one session; its end ends every fetch.
-// Configs take turns: three parts at once are more than may wait in the stream, and the coordinator would close it.
+// Fetches configs over the control stream in chunks. Each chunk is requested after the previous one has arrived, so
+// that large configs do not delay heartbeats and lease renewals. Configs are fetched one at a time, because three
+// queued chunks would make the coordinator close the stream. A fetcher belongs to one session, whose end fails all
+// fetches.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
 import type { ConfigPart, NoConfig, WantConfig } from "../../../src/core/protocol/frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 
-/** A coordinator that sends no next part for so long is not going to. */
+/** A fetch fails if the next chunk does not arrive within this time. */
 export const PART_TIMEOUT_MS = 20_000;
 const MAX_CONFIG_CHARS = Math.ceil(MAX_CONFIG_BYTES / 3) * 4;
 
 type Fetch = {
   text: string;
-  /** Absent until it has its turn. */
+  /** Absent while the fetch is queued. */
   timer?: Timer;
   readonly resolve: (bytes: Uint8Array) => void;
   readonly reject: (error: DavitError) => void;
@@ -29,7 +30,10 @@ export class ConfigFetcher {
     this.#clock = clock;
   }
 
-  /** The contents of a config. Rejects with `not_found` when the coordinator does not give it, else with `unavailable`. */
+  /**
+   * Returns the contents of a config. Rejects with `not_found` if the coordinator does not provide it, and with
+   * `unavailable` on other failures.
+   */
   fetch(config: string): Promise<Uint8Array> {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     this.#fail(config, "unavailable", "it was asked for again");
@@ -38,7 +42,7 @@ export class ConfigFetcher {
     return promise;
   }
 
-  /** A part that nobody waits for is left alone. */
+  /** Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. */
   take(frame: ConfigPart | NoConfig): void {
     const fetch = this.#fetches.get(frame.config);
     if (fetch?.timer === undefined) return;
@@ -66,9 +70,9 @@ export class ConfigFetcher {
     this.#send({ type: "wantConfig", config, offset: 0 });
   }
 
-  /** The session is over. */
+  /** Fails all fetches because the session has ended. */
   end(reason: string): void {
-    // the last first, so that none gets its turn
+    // fail them in reverse order, so that no queued fetch is started
     for (const config of [...this.#fetches.keys()].toReversed()) this.#fail(config, "unavailable", reason);
   }
 

@@ -1,5 +1,5 @@
-// The configs that this node holds: contents that travelled with a stack, kept by their SHA-256, and beside them the files that containers
-// are shown, one for each owner and mode. Changes are made one after the other, so that nothing is dropped while it is being used.
+// Stores the node's configs by the SHA-256 of their contents, and creates the files that containers mount, one for each
+// owner and mode. Operations run one at a time, so that nothing is deleted while it is in use.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { decodeFolder, type FolderEntry } from "../../../src/core/model/folder-contents.ts";
@@ -11,9 +11,9 @@ import type { Hasher } from "../../../src/ports/hasher.ts";
 import type { AgentDisk } from "./disk.ts";
 import type { FileOwnership } from "./write-folder.ts";
 
-/** Directory in the agent's state. */
+/** A directory inside the agent's state directory. */
 export const CONFIG_DIRECTORY = "configs";
-/** The contents themselves are for the agent alone. */
+/** Only the agent may read the stored contents. */
 const PRIVATE: FileOwnership = { mode: 0o400, uid: 0, gid: 0 };
 const CONTENTS = /^[0-9a-f]{64}$/;
 
@@ -34,12 +34,12 @@ export class ConfigStore {
     return new ConfigStore(disk, hasher, new Set(files.filter((name) => CONTENTS.test(name))));
   }
 
-  /** Ids of the configs whose contents are here. */
+  /** The ids of the stored configs. */
   get held(): ReadonlySet<string> {
     return this.#held;
   }
 
-  /** Keeps contents durably. Throws `invalid_input` when they are not what their id says. */
+  /** Stores a config's contents on disk. Throws `invalid_input` if their hash does not match the id. */
   keep(id: string, bytes: Uint8Array): Promise<void> {
     return this.#turns.run(async () => {
       if (this.#hasher.hashBytes(bytes) !== id)
@@ -52,7 +52,10 @@ export class ConfigStore {
     });
   }
 
-  /** The path on this host of what a mount shows; made if it is not there. Throws `not_found` when the contents are not held. */
+  /**
+   * Returns the host path for a mount, creating the file or folder if needed. Throws `not_found` if the contents are
+   * not stored.
+   */
   place(mount: ConfigMount | FolderMount): Promise<string> {
     return this.#turns.run(async () => {
       if (mount.kind === "folder") {
@@ -70,8 +73,8 @@ export class ConfigStore {
   }
 
   /**
-   * Makes a volume, and fills it with what it begins with. `make` gives the path of its data on this host. An agent that dies in between finds
-   * the volume unfinished: no container has had it yet, so it is filled again.
+   * Creates a volume and writes its initial contents. `create` returns the host path of its data. If the agent dies in
+   * between, a marker file shows that the volume is unfinished. No container has used it yet, so it is filled again.
    */
   async makeVolume({ name, parts = [] }: VolumeWork, make: () => Promise<string>): Promise<void> {
     const entries = parts.length === 0 ? [] : await this.#turns.run(() => this.#entries(name, parts));
@@ -81,12 +84,12 @@ export class ConfigStore {
     await this.#disk.remove(unfinished(name));
   }
 
-  /** Whether a volume was made, but not filled to the end. */
+  /** Whether the volume was created but its initial contents are incomplete. */
   async isUnfinished(volume: string): Promise<boolean> {
     return (await this.#disk.read(unfinished(volume))) !== undefined;
   }
 
-  /** One directory for one folder's contents, however many parts they came in. */
+  /** Returns the one directory for a folder's contents, however many parts they arrived in. */
   #folderOf({ parts }: FolderMount): string {
     return `${contentsOf(this.#hasher.hash(parts.join(" ")))}.folder`;
   }
@@ -104,7 +107,10 @@ export class ConfigStore {
     throw new DavitError("not_found", `config ${name} is gone from this host, or was damaged; it is fetched again`);
   }
 
-  /** Drops all that these tasks do not mount, nor begin volumes with. They are asked for when the turn has come. */
+  /**
+   * Deletes all configs that the tasks do not use as mounts or as initial volume contents. `tasks` is called when this
+   * operation leaves the queue.
+   */
   retain(tasks: () => readonly TaskWork[]): Promise<void> {
     return this.#turns.run(async () => {
       const work = tasks();

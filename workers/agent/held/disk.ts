@@ -1,5 +1,5 @@
-// The agent's own files behind a narrow port: durable ones (survive power loss once `write` resolved) and volatile ones (gone after a
-// reboot, as leases and logins must be). Names may have a directory in front: "configs/ab".
+// Provides access to the agent's own files. Durable files survive a power loss once `write` has resolved. Volatile
+// files are lost at reboot, as leases and logins must be. Names may include a directory, such as "configs/ab".
 
 import { renameSync, writeFileSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
@@ -8,34 +8,34 @@ import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
 import { type FileOwnership, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {
-  /** Undefined when it was never written. */
+  /** Returns undefined if the file does not exist. */
   read(name: string): Promise<string | undefined>;
-  /** Atomic, and on the disk when it resolves. */
+  /** Writes atomically. The file is on disk when this resolves. */
   write(name: string, text: string): Promise<void>;
-  /** Undefined when it was never written. */
+  /** Returns undefined if the file does not exist. */
   readBytes(name: string): Promise<Uint8Array | undefined>;
-  /** As `write`, for contents that somebody else is shown. */
+  /** Like `write`, but sets the owner and mode, for files that containers mount. */
   writeBytes(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<void>;
-  /** Names of the durable files in a directory; none when it is not there. */
+  /** Lists the durable files in a directory. Returns an empty list if it does not exist. */
   list(directory: string): Promise<readonly string[]>;
-  /** Where a durable file is on the host. */
+  /** Returns the host path of a durable file. */
   path(name: string): string;
-  /** A file, or a directory with all that is in it. No error if it is not there. */
+  /** Removes a file, or a directory recursively. Succeeds if it does not exist. */
   remove(name: string): Promise<void>;
-  /** Makes a directory of the host, named by its absolute path, hold these files, and makes it if it is not there. */
+  /** Writes the entries into the host directory at this absolute path, creating it if needed. */
   writeFolder(path: string, entries: readonly FolderEntry[]): Promise<void>;
   readVolatile(name: string): Promise<string | undefined>;
-  /** Atomic; readable by root only. */
+  /** Writes atomically. Only root can read the file. */
   writeVolatile(name: string, text: string): Promise<void>;
-  /** A file in memory that a container is shown; gives its path on the host. */
+  /** Writes a file on tmpfs for a container to mount, and returns its host path. */
   showVolatile(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string>;
-  /** Names of the volatile files in a directory; none when it is not there. */
+  /** Lists the volatile files in a directory. Returns an empty list if it does not exist. */
   listVolatile(directory: string): Promise<readonly string[]>;
-  /** No error if it is not there. */
+  /** Succeeds if the file does not exist. */
   removeVolatile(name: string): Promise<void>;
 }
 
-/** Files in a state directory and a tmpfs directory. */
+/** Keeps durable files in `stateDir`, and volatile files in `runtimeDir` on tmpfs. */
 export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk {
   return {
     read: async (name) => (await readIfThere(join(stateDir, name)))?.toString("utf8"),
@@ -52,7 +52,7 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
     readVolatile: async (name) => (await readIfThere(join(runtimeDir, name)))?.toString("utf8"),
     async writeVolatile(name, text) {
       const path = join(runtimeDir, name);
-      // into memory, every few seconds: to hand it to another thread and back takes longer
+      // synchronous on purpose: this writes to tmpfs every few seconds, and the thread pool would be slower
       writeFileSync(`${path}.new`, text, { mode: 0o600 });
       renameSync(`${path}.new`, path);
     },
@@ -91,7 +91,7 @@ async function writeDurably(path: string, contents: string | Uint8Array, ownersh
     await file.writeFile(contents);
     if (ownership !== undefined) {
       await file.chown(ownership.uid, ownership.gid);
-      // after the owner: a change of owner drops set-id bits
+      // chmod after chown, because chown clears the setuid and setgid bits
       await file.chmod(ownership.mode);
     }
     await file.sync();
@@ -99,7 +99,7 @@ async function writeDurably(path: string, contents: string | Uint8Array, ownersh
     await file.close();
   }
   await rename(`${path}.new`, path);
-  // the rename itself is durable only once the directory is
+  // the rename is durable only after the directory is synced
   const directory = await open(dirname(path), "r");
   try {
     await directory.sync();

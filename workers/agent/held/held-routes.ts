@@ -1,5 +1,6 @@
-// The routes that this node was given, as last received: on the disk before anything acts on them, so that a reboot never brings back what
-// the node has said it left behind. Sections whose keys begin with "secret/" are kept on tmpfs only.
+// Stores the last routes that the node received. They are written to disk before they are applied, so that a reboot
+// never restores routes that the node has reported as replaced. Sections whose key begins with "secret/" are kept on
+// tmpfs only.
 
 import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { WorkPosition } from "../../../src/core/model/work.ts";
@@ -26,7 +27,10 @@ export class HeldRoutes {
     this.#disk = disk;
   }
 
-  /** What was held before this agent started. Secrets are missing after a reboot: their sections then count as not held. */
+  /**
+   * Loads the routes stored before the agent started. After a reboot the secret sections are missing, and count as not
+   * received.
+   */
   static async load(disk: AgentDisk): Promise<HeldRoutes> {
     const held = new HeldRoutes(disk);
     const stored = (await readState(disk, ROUTES_FILE)) as Stored | undefined;
@@ -50,9 +54,12 @@ export class HeldRoutes {
     return Object.fromEntries(Object.entries(this.#sections).map(([key, section]) => [key, section.hash]));
   }
 
-  /** Takes a delta over, durably, or says that it is old or does not fit. */
+  /**
+   * Applies a delta and stores the result on disk, or reports that the delta is stale or does not match the stored
+   * version.
+   */
   receive(delta: RoutesDelta): Promise<Receipt> {
-    // a session that was superseded may still be writing: the older must not end up over the newer
+    // queued, because a superseded session may still be writing and must not overwrite newer routes
     return this.#turns.run(() => this.#receive(delta));
   }
 
@@ -61,7 +68,7 @@ export class HeldRoutes {
     if (taken.kind !== "taken") return taken;
     const { position, sections, changed } = taken;
     const isSecret = (key: string): boolean => key.startsWith(SECRET);
-    // secrets first: ones that the file's position does not name are only read again
+    // write the secrets first: after a crash between the two writes, they are simply received again
     if (changed.some(isSecret)) await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
     const stored: Stored = { position, sections: pick(sections, (key) => !isSecret(key)) };
     await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));

@@ -1,5 +1,5 @@
-// The work that this node was given, as last received: applied delta by delta in the order of (epoch, generation), on disk before
-// anything acts on it. Registry logins are kept on tmpfs only.
+// Stores the last assignments that the node received. Deltas are applied in the order of (epoch, generation), and
+// written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -19,7 +19,7 @@ type Known = Readonly<Record<string, TaskStatus>>;
 type Stored = {
   readonly position: WorkPosition;
   readonly sections: Sections;
-  /** Absent in what an earlier version wrote. */
+  /** The task statuses from the coordinator's last full snapshot. Absent in files from earlier versions. */
   readonly known?: Known;
 };
 
@@ -40,7 +40,10 @@ export class HeldWork {
     this.#disk = disk;
   }
 
-  /** What was held before this agent started. Logins are missing after a reboot: their section then counts as not held. */
+  /**
+   * Loads the assignments stored before the agent started. After a reboot the logins section is missing, and counts as
+   * not received.
+   */
   static async load(disk: AgentDisk): Promise<HeldWork> {
     const held = new HeldWork(disk);
     const stored = (await readState(disk, FILE)) as Stored | undefined;
@@ -73,7 +76,7 @@ export class HeldWork {
     return this.#tasks;
   }
 
-  /** What the coordinator knew of a task that is held, when it gave everything at once. */
+  /** Returns the task's status from the coordinator's last full snapshot. */
   knownOf(taskId: TaskId): TaskStatus | undefined {
     return this.#known[taskId];
   }
@@ -83,9 +86,12 @@ export class HeldWork {
     return content?.kind === "logins" ? content.logins : {};
   }
 
-  /** Takes a delta over, durably, or says that it is old or does not fit. */
+  /**
+   * Applies a delta and stores the result on disk, or reports that the delta is stale or does not match the stored
+   * version.
+   */
   receive(delta: WorkDelta): Promise<Receipt> {
-    // a session that was superseded may still be writing: the older must not end up over the newer
+    // queued, because a superseded session may still be writing and must not overwrite newer assignments
     return this.#turns.run(() => this.#receive(delta));
   }
 
@@ -101,7 +107,7 @@ export class HeldWork {
 
   async #store(position: WorkPosition, sections: Sections, known: Known): Promise<void> {
     const { [LOGINS_KEY]: logins, ...rest } = sections;
-    // logins first: a file without the position that names them is only read again
+    // write the logins first: after a crash between the two writes, they are simply received again
     if (logins !== undefined) await this.#disk.writeVolatile(LOGINS_FILE, JSON.stringify(logins));
     const stored: Stored = { position, sections: rest, known };
     await this.#disk.write(FILE, JSON.stringify(stored));

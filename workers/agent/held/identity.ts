@@ -1,5 +1,5 @@
-// Whose state this is. After a new join the node has another id: what was held for the old one must not be acted on, so it is put
-// back to nothing before anything is read.
+// Records which node and cluster the agent's state belongs to. After a new join the node has a new id, so the old state
+// is deleted before anything reads it.
 
 import type { Log } from "../../../src/ports/log.ts";
 import type { NodeConfig } from "../config.ts";
@@ -9,7 +9,7 @@ import { ROUTES_FILE } from "./held-routes.ts";
 import type { AgentDisk } from "./disk.ts";
 
 const FILE = "identity.json";
-/** Everything that is held for one node of one cluster. */
+/** The state files that belong to one node of one cluster. */
 const HELD_FILES = [
   "work.json",
   ROUTES_FILE,
@@ -20,7 +20,7 @@ const HELD_FILES = [
   "images.json",
 ];
 
-/** Makes the state directory this node's; resolves when that is durable. */
+/** Assigns the state directory to this node, deleting the state of any other join. Resolves when that is on disk. */
 export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
   const mine = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
   const found = await disk.read(FILE);

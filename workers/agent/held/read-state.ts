@@ -1,10 +1,13 @@
-// Reads back what the agent wrote. Its writes are atomic, so a file that cannot be read was damaged by something else: the agent does
-// not start on a guess, and says which file and what to do.
+// Reads the agent's JSON state files. The agent writes them atomically, so an unreadable file was damaged by something
+// else. The agent then refuses to start, and its error names the file and the fix.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { AgentDisk } from "./disk.ts";
 
-/** The value of a durable file; undefined when it was never written. Throws `storage_failed` when it is damaged. */
+/**
+ * Returns the parsed contents of a durable file, or undefined if it does not exist. Throws `storage_failed` if it is
+ * damaged.
+ */
 export async function readState(disk: AgentDisk, name: string): Promise<unknown> {
   const text = await disk.read(name);
   if (text === undefined) return undefined;

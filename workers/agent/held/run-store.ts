@@ -1,6 +1,6 @@
-// What is remembered of each task, in memory and on disk. Many changes share one write: whoever calls `flush` while a write is
-// under way waits for the next one, which holds everything so far. A last word about a task is said once it is durable: an agent
-// that forgot it would make the task once more.
+// Keeps the agent's record of each task in memory and on disk. Writes are batched: a `flush` during a write waits for
+// the next write, which contains all changes so far. A task's final status is reported only after it is on disk,
+// because an agent that lost it would run the task again.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -14,9 +14,9 @@ const FILE = "attempts.json";
 export class RunStore {
   readonly #disk: AgentDisk;
   readonly #runs: Map<TaskId, TaskRun>;
-  /** What a start of the agent would find. */
+  /** The records as they are on disk, which a restarted agent would load. */
   #durable: ReadonlyMap<TaskId, TaskRun>;
-  /** Why the last write failed. */
+  /** The error of the last write, if it failed. */
   #trouble: string | undefined;
   #isDirty = false;
   #writing: Promise<void> | undefined;
@@ -28,7 +28,10 @@ export class RunStore {
     this.#durable = new Map(runs);
   }
 
-  /** Throws `storage_failed` when the file is damaged. What worked when the host went down is not told as healthy: nobody has looked at it yet. */
+  /**
+   * Throws `storage_failed` if the file is damaged. Records from an earlier boot lose their health status, because
+   * those tasks have not been checked since.
+   */
   static async load(disk: AgentDisk, bootId: string): Promise<RunStore> {
     const runs = ((await readState(disk, FILE)) ?? []) as readonly TaskRun[];
     const known = runs.map((run) => (run.bootId === bootId ? run : withoutHealth(run)));
@@ -39,19 +42,23 @@ export class RunStore {
     return this.#runs;
   }
 
-  /** What may be told of a task. Undefined while its last word is being written down. */
+  /**
+   * Returns the status that may be reported for a task, or undefined while its final status is being written to disk.
+   */
   told(run: TaskRun): TaskStatus | undefined {
     const { status } = run;
     if (!status.exhausted || this.isKept(run)) return status;
     return this.#trouble === undefined ? undefined : withoutLastWord(status, this.#trouble);
   }
 
-  /** Whether its last word, if it has one, outlives the agent. */
+  /** Whether the task's final status is on disk. True if it has no final status. */
   isKept({ status }: TaskRun): boolean {
     return !status.exhausted || this.#durable.get(status.id)?.status.exhausted === true;
   }
 
-  /** What may be told of all tasks; for one whose last word is being written down, what a start of the agent would find. */
+  /**
+   * The reportable status of every task. While a task's final status is being written, its last status on disk is used.
+   */
   get statuses(): readonly TaskStatus[] {
     return [...this.#runs.values()].flatMap((run) => this.told(run) ?? this.#durable.get(run.status.id)?.status ?? []);
   }
@@ -65,7 +72,7 @@ export class RunStore {
     this.#isDirty = this.#runs.delete(taskId) || this.#isDirty;
   }
 
-  /** Resolves when every change made before the call is durable. */
+  /** Resolves when every change made before the call is on disk. */
   flush(): Promise<void> {
     if (this.#writing === undefined) return this.#isDirty ? this.#write() : Promise.resolve();
     this.#next ??= this.#writing.then(
@@ -102,7 +109,10 @@ export class RunStore {
   }
 }
 
-/** That its container ended is news; that nothing follows is not yet certain. */
+/**
+ * Makes an unsaved final status non-final: it reports that the container ended, but not that there will be no further
+ * attempt.
+ */
 function withoutLastWord(status: TaskStatus, trouble: string): TaskStatus {
   const ended = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;
   const reason = `${ended}; this node cannot save that and tries again every second: ${trouble}`;

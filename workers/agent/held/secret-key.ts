@@ -1,5 +1,5 @@
-// The key that seals the secrets on this node's disk: 32 random bytes in /etc/davit, where only root reads them. So a copy of /var/lib/davit alone
-// tells no secret. The key never leaves the node.
+// Manages the key that encrypts the secrets on this node's disk: 32 random bytes in /etc/davit, readable only by root.
+// A copy of /var/lib/davit alone therefore reveals no secret. The key never leaves the node.
 
 import { randomBytes } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
@@ -7,7 +7,7 @@ import { SEAL_KEY_BYTES, seal, unseal } from "../../../src/auth/seal.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Sealer } from "./secret-store.ts";
 
-/** Reads the key, or makes one. */
+/** Reads the key, creating it first if it does not exist. */
 export function ensureSecretKey(path: string): Uint8Array {
   if (!existsSync(path)) {
     const file = openSync(`${path}.new`, "w", 0o600);

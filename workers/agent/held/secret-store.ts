@@ -1,5 +1,6 @@
-// The secrets that this node's tasks have. On the disk they are sealed, so that containers start again without the coordinator. Containers are shown
-// files in memory, one for each owner and mode. Changes are made one after the other, so that nothing is dropped while it is being used.
+// Stores the secrets of this node's tasks, encrypted on disk, so that containers can restart without the coordinator.
+// Containers mount decrypted files on tmpfs, one for each owner and mode. Operations run one at a time, so that nothing
+// is deleted while it is in use.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { SecretMount } from "../../../src/core/model/mounts.ts";
@@ -8,13 +9,13 @@ import { type SecretUse, secretValuesOf } from "../../../src/core/model/secret.t
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { AgentDisk } from "./disk.ts";
 
-/** Directory in the agent's state, and in its memory. */
+/** A directory inside both the agent's state directory and its tmpfs directory. */
 export const SECRET_DIRECTORY = "secrets";
 
-/** Turns a text into one that only this node can read, and back. */
+/** Encrypts (`seal`) and decrypts (`unseal`) text with a key that only this node has. */
 export type Sealer = {
   readonly seal: (text: string) => string;
-  /** Throws for what another key has sealed, or what was altered. */
+  /** Throws if the text was encrypted with another key or was altered. */
   readonly unseal: (sealed: string) => string;
 };
 
@@ -22,7 +23,7 @@ export class SecretStore {
   readonly #disk: AgentDisk;
   readonly #sealer: Sealer;
   readonly #held: Set<string>;
-  /** Names of the files in memory. */
+  /** The names of the decrypted files on tmpfs. */
   readonly #shown: Set<string>;
   readonly #turns = new OneByOne();
 
@@ -38,12 +39,12 @@ export class SecretStore {
     return new SecretStore(disk, sealer, held, await disk.listVolatile(SECRET_DIRECTORY));
   }
 
-  /** Ids of the values that are here. */
+  /** The ids of the stored values. */
   get held(): ReadonlySet<string> {
     return this.#held;
   }
 
-  /** Keeps a value durably. */
+  /** Encrypts a value and stores it on disk. */
   keep(id: string, bytes: Uint8Array): Promise<void> {
     return this.#turns.run(async () => {
       await this.#disk.write(fileOf(id), this.#sealer.seal(Buffer.from(bytes).toString("base64")));
@@ -51,20 +52,20 @@ export class SecretStore {
     });
   }
 
-  /** The path on this host of the file that a mount shows. Throws `not_found` when the value is not held. */
+  /** Writes the file for a mount and returns its host path. Throws `not_found` if the value is not stored. */
   place(mount: SecretMount): Promise<string> {
     return this.#turns.run(async () => {
       const { mode, uid = 0, gid = 0 } = mount;
       const name = shownAs(mount);
       const bytes = await this.#read(mount);
-      // written anew each time: whoever has it open keeps what was there
+      // the file is replaced each time; a process that has it open keeps the old contents
       const path = await this.#disk.showVolatile(fileOf(name), bytes, { mode, uid, gid });
       this.#shown.add(name);
       return path;
     });
   }
 
-  /** Places again what a container was made with, if a reboot has emptied the memory since. Throws as `place`. */
+  /** Recreates a container's secret files if a reboot has emptied tmpfs. Throws like `prepareMount`. */
   async restore({ mounts }: Pick<TaskWork["container"], "mounts">): Promise<void> {
     const secrets = mounts.filter((mount) => mount.kind === "secret");
     if (secrets.length === 0) return;
@@ -72,7 +73,10 @@ export class SecretStore {
     for (const mount of secrets) if (!there.includes(shownAs(mount))) await this.place(mount);
   }
 
-  /** The value for an environment variable, without line breaks at its end, as a shell takes it from a file. */
+  /**
+   * Returns the value for an environment variable. Trailing line breaks are removed, as a shell does when it reads a
+   * file.
+   */
   textOf(use: SecretUse): Promise<string> {
     return this.#turns.run(async () =>
       Buffer.from(await this.#read(use))
@@ -86,13 +90,16 @@ export class SecretStore {
     try {
       if (sealed !== undefined) return Buffer.from(this.#sealer.unseal(sealed), "base64");
     } catch {
-      // sealed with a key that is gone, or damaged
+      // the value is damaged, or was encrypted with a key that no longer exists
     }
     this.#held.delete(value);
     throw new DavitError("not_found", `secret ${secret} is gone from this host, or was damaged; it is fetched again`);
   }
 
-  /** Drops all that no task is to run with. They are asked for when the turn has come. */
+  /**
+   * Deletes all secrets that no task with the desired state "running" uses. `tasks` is called when this operation
+   * leaves the queue.
+   */
   retain(tasks: () => readonly TaskWork[]): Promise<void> {
     return this.#turns.run(async () => {
       if (this.#held.size === 0 && this.#shown.size === 0) return;
@@ -114,12 +121,12 @@ function fileOf(name: string): string {
   return `${SECRET_DIRECTORY}/${name}`;
 }
 
-/** The name of the file in memory that a mount shows. */
+/** Returns the name of a mount's file on tmpfs. */
 function shownAs({ value = "", mode, uid = 0, gid = 0 }: SecretMount): string {
   return `${value}.${mode.toString(8)}.${uid}.${gid}`;
 }
 
-/** The value of a file in memory. */
+/** Returns the id of the value in a mount file, from the file's name. */
 function idOf(name: string): string {
   return name.slice(0, name.indexOf("."));
 }

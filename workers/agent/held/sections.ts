@@ -1,5 +1,5 @@
-// A document in sections as an agent holds it, and how a delta changes it: in the order of (epoch, generation), on the base it was made for.
-// Pure.
+// Applies a delta to a document that consists of sections, such as assignments or routes. A delta applies only in the
+// order of (epoch, generation), and only to the base version that it was made for. Pure.
 
 import { comparePositions, type WorkPosition } from "../../../src/core/model/work.ts";
 
@@ -16,13 +16,16 @@ export type Taken<Section> =
       readonly kind: "taken";
       readonly position: WorkPosition;
       readonly sections: Sections<Section>;
-      /** Keys whose sections came, went or differ. */
+      /** The keys of sections that were added, removed or changed. */
       readonly changed: readonly string[];
     }
   | { readonly kind: "stale" }
   | { readonly kind: "resync" };
 
-/** What is held after a delta, or why it cannot be taken over. */
+/**
+ * Returns the document after the delta. Returns `stale` if the delta is older than the stored version, and `resync` if
+ * its base is another version.
+ */
 export function takeDelta<Section extends { readonly hash: string }>(
   held: WorkPosition | undefined,
   before: Sections<Section>,

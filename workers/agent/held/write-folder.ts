@@ -1,11 +1,14 @@
-// Writes a folder's files to a place on the host: again and again with the same result, so that one that was cut off is finished by the next.
-// Links come last: nothing is ever written through one.
+// Writes a folder's files to a directory on the host. It is idempotent, so the next call completes an interrupted one.
+// Symlinks are created last, so that nothing is ever written through one.
 
 import { chmod, chown, lstat, mkdir, open, readFile, readlink, rename, rm, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
 
-/** `root` is there, and nobody else writes in it meanwhile. Entries by path, so that each folder stands before what is in it. */
+/**
+ * `root` must exist and have no other writer. Entries must be sorted by path, so that each directory precedes its
+ * contents.
+ */
 export async function writeFolder(root: string, entries: readonly FolderEntry[]): Promise<void> {
   const folders = new Set([root]);
   for (const entry of entries) {
@@ -50,10 +53,10 @@ async function holds(path: string, data: string): Promise<boolean> {
   return (await isKind(path, "file")) && (await readFile(path)).toString("base64") === data;
 }
 
-/** In one step: a container that has the folder sees the old file or the new one. */
+/** Replaces the file atomically, so that a container with the folder mounted sees either the old or the new file. */
 async function writeWhole(path: string, bytes: Uint8Array, { mode, uid, gid }: FileOwnership): Promise<void> {
   const next = `${path}.davit-new`;
-  // what was cut off; and should it be a link, nothing is written through it
+  // remove any leftover of an interrupted write; if it is a symlink, nothing is written through it
   await rm(next, { force: true });
   const file = await open(next, "wx", 0o600);
   try {
@@ -76,5 +79,5 @@ async function sync(path: string): Promise<void> {
   }
 }
 
-/** Who may do what with a file: permission bits, owner and group by number. */
+/** The permission bits, numeric owner and numeric group of a file. */
 export type FileOwnership = { readonly mode: number; readonly uid: number; readonly gid: number };

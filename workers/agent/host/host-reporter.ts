@@ -1,4 +1,4 @@
-// Tells the coordinator, while one is connected, how busy the node is (every 5 s) and what changed of its facts (every 30 s).
+// Reports to the connected coordinator the node's metrics (every 5 s) and any change of its facts (every 30 s).
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { AgentCore } from "../agent-core.ts";
@@ -6,7 +6,7 @@ import type { NodeFactsReader } from "./node-facts.ts";
 import { cpuFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "./proc.ts";
 
 const MEASURE_EVERY_MS = 5_000;
-/** Facts are read once in so many measurements. */
+/** The facts are read at every sixth measurement. */
 const FACTS_EVERY = 6;
 
 export class HostReporter {
@@ -18,7 +18,7 @@ export class HostReporter {
   #rounds = 0;
   #told = "";
 
-  /** `fallbackDir`: whose file system is measured until the engine has said where its data is. */
+  /** The file system of `fallbackDir` is measured until the engine has reported its data directory. */
   constructor(core: AgentCore, facts: NodeFactsReader, fallbackDir: string) {
     this.#core = core;
     this.#facts = facts;

@@ -1,8 +1,8 @@
-// Whether the whole host shuts down, or reboots, and not only the agent.
+// Checks whether the whole host is shutting down or rebooting, as opposed to only the agent stopping.
 
 import type { HostCommand } from "../network/run-command.ts";
 
-/** A busy host answers late. systemd kills the agent 15 s after it told it to end. */
+/** A busy host responds slowly, but systemd kills the agent 15 s after asking it to stop. */
 const TIMEOUT_MS = 10_000;
 
 export async function isHostStopping(run: HostCommand): Promise<boolean> {

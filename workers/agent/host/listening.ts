@@ -1,10 +1,11 @@
-// Which ports something listens on, from /proc/net, and who it is. Processes are looked up only when a name is needed.
+// Reads the listening sockets from /proc/net and finds the processes that own them. A process is looked up only when
+// its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
 import { parsePort, type PortPlace, portOwner } from "../../../src/core/facts/ports.ts";
 import type { Listener } from "../../../src/core/model/records.ts";
 
-/** `address`: dotted IPv4, "any" for all addresses, else the kernel's hex text. */
+/** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
 export type Listening = { readonly port: string; readonly address: string; readonly inode: string };
 
 const TABLES = [
@@ -13,10 +14,10 @@ const TABLES = [
   { file: "/proc/net/udp", protocol: "udp" },
   { file: "/proc/net/udp6", protocol: "udp" },
 ] as const;
-/** Socket states that mean "bound and waiting": TCP_LISTEN, and TCP_CLOSE for an unconnected UDP socket. */
+/** The socket states that mean "listening": TCP_LISTEN, and TCP_CLOSE for an unconnected UDP socket. */
 const WAITING = { tcp: "0A", udp: "07" } as const;
 
-/** Each listening socket in a /proc/net table, its port as "22/tcp". */
+/** Parses the listening sockets from a /proc/net table. Ports have the form "22/tcp". */
 export function parseListeners(table: string, protocol: "tcp" | "udp"): readonly Listening[] {
   const listeners: Listening[] = [];
   for (const line of table.split("\n").slice(1)) {
@@ -29,10 +30,10 @@ export function parseListeners(table: string, protocol: "tcp" | "udp"): readonly
   return listeners;
 }
 
-/** IPv4 in the clothes of IPv6: sockets of programs that know IPv6 only. */
+/** The prefix of IPv4-mapped IPv6 addresses, which programs with IPv6-only sockets use. */
 const MAPPED = "0000000000000000FFFF0000";
 
-/** The kernel writes addresses as 32-bit words in host order: "0100007F" is 127.0.0.1. */
+/** The kernel writes addresses as 32-bit words in host byte order: "0100007F" is 127.0.0.1. */
 function readAddress(hex: string): string {
   if (/^0+$/.test(hex)) return "any";
   if (hex.length === 32 && hex.startsWith(MAPPED)) return readAddress(hex.slice(MAPPED.length));
@@ -47,7 +48,7 @@ export function isLoopback(address: string): boolean {
   return address.startsWith("127.") || address === "00000000000000000000000001000000";
 }
 
-/** The kernel walks its whole table of connections for it, which takes milliseconds. */
+/** Reads all listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
 export function readListeners(): readonly Listening[] {
   return TABLES.flatMap(({ file, protocol }) => {
     try {
@@ -59,17 +60,20 @@ export function readListeners(): readonly Listening[] {
   });
 }
 
-/** What is read of a table that only its beginning is needed of: some 400 sockets. */
+/** How much of a table is read if only its start is needed. This covers about 400 sockets. */
 const BEGINNING_BYTES = 64 * 1024;
 
-/** Listening TCP sockets in the network that a process is in; none when it has ended. */
+/** Returns the listening TCP sockets in a process's network namespace, or none if the process has exited. */
 export function listeningIn(pid: number): readonly Listening[] {
   return ["tcp", "tcp6"].flatMap((name) =>
     parseListeners(ifStillThere(() => readBeginning(`/proc/${pid}/net/${name}`)) ?? "", "tcp"),
   );
 }
 
-/** The kernel lists listening sockets before connections, so that a busy container costs no more than an idle one. */
+/**
+ * Reads only the start of a table. The kernel lists listening sockets before connections, so a busy container costs no
+ * more than an idle one.
+ */
 function readBeginning(path: string): string {
   const bytes = Buffer.allocUnsafe(BEGINNING_BYTES);
   const file = openSync(path, "r");
@@ -83,7 +87,10 @@ function readBeginning(path: string): string {
   }
 }
 
-/** Every port that is listened on beyond loopback, as the coordinator's planner names it, "tcp/22", sorted; without those in `own` ("8080/tcp"). */
+/**
+ * Returns the sorted ports that are listened on outside loopback, in the planner's format ("tcp/22"). Omits the ports
+ * in `ownPorts` ("8080/tcp").
+ */
 export function listeningPorts(own: ReadonlySet<string>, sockets: readonly Listening[]): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));
   return [...ports]
@@ -92,7 +99,10 @@ export function listeningPorts(own: ReadonlySet<string>, sockets: readonly Liste
     .toSorted();
 }
 
-/** Everything that listens for IPv4, with its process; without ports in `own` ("8080/tcp"). Who it is is looked up once for each socket. */
+/**
+ * Lists all sockets that listen for IPv4, with their processes. Omits the ports in `ownPorts` ("8080/tcp"). The process
+ * of each socket is looked up once and cached.
+ */
 export class ListenerReader {
   #known: ReadonlyMap<string, string | undefined> = new Map();
 
@@ -103,7 +113,7 @@ export class ListenerReader {
     );
     this.#known = known;
     const all = found.map(({ port, address, inode }) => listenerOf(port, address, known.get(inode)));
-    // one for IPv4 and one for IPv6, or one for each thread, are one to whoever is told
+    // merge identical entries, such as separate sockets for IPv4 and IPv6, or one socket per thread
     return [...new Map(all.map((one) => [JSON.stringify(one), one])).values()].sort(byPort);
   }
 }
@@ -130,7 +140,10 @@ function placeOf(port: string, address: string | undefined): PortPlace {
   return { ...parsePort(port), ...(address === undefined || address === "any" ? {} : { hostIp: address }) };
 }
 
-/** Takes one look at the listening sockets; the function it gives says who holds a port, or undefined when nobody does. */
+/**
+ * Reads the listening sockets once. Returns a function that names the process using a port, or returns undefined if the
+ * port is free.
+ */
 export function lookAtPorts(): (port: string, hostIp?: string) => string | undefined {
   const listeners = readListeners().map(({ port, address, inode }) => ({ ...placeOf(port, address), inode }));
   return (port, hostIp) => {
@@ -139,7 +152,7 @@ export function lookAtPorts(): (port: string, hostIp?: string) => string | undef
   };
 }
 
-/** "sshd (pid 412)", by what has the socket open. */
+/** Finds the process that has the socket open, and formats it as "sshd (pid 412)". */
 function processOf(inode: string): string | undefined {
   const wanted = `socket:[${inode}]`;
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
@@ -156,7 +169,10 @@ function isLinkTo(path: string, target: string): boolean {
   return ifStillThere(() => readlinkSync(path)) === target;
 }
 
-/** Processes end and close files while they are looked at: one that did hides nothing of the others. */
+/**
+ * Returns undefined if `read` throws. Processes may exit or close files at any time, and that must not abort the
+ * search.
+ */
 function ifStillThere<Result>(look: () => Result): Result | undefined {
   try {
     return look();

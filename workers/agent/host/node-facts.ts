@@ -1,5 +1,6 @@
-// What the coordinator is told of this node: boot, engine, platform, resources, ports in use. The engine's part is asked
-// when the agent starts and from time to time, so that no session waits for an engine that hangs; the rest is read each time.
+// Collects the facts that the node reports to the coordinator: boot id, engine, platform, resources and ports in use.
+// The engine's info is cached and refreshed periodically, so that no session waits for a hanging engine. The other
+// facts are read each time.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -18,7 +19,10 @@ export class NodeFactsReader {
   readonly #listeners = new ListenerReader();
   #info: EngineInfo | undefined;
 
-  /** `fixed`: what holds for as long as this agent runs; `ownPorts`: host ports ("8080/tcp") of davit's own running containers. */
+  /**
+   * `fixed` holds the facts that do not change while the agent runs. `ownPorts` returns the host ports ("8080/tcp") of
+   * davit's running containers.
+   */
   constructor(
     engine: ContainerEngine,
     clock: Clock,
@@ -31,17 +35,20 @@ export class NodeFactsReader {
     this.#ownPorts = ownPorts;
   }
 
-  /** Where the engine keeps its data, if it ever said. */
+  /** The engine's data directory, or undefined if the engine has never responded. */
   get engineRoot(): string | undefined {
     return this.#info?.rootDir;
   }
 
-  /** Asks the engine about itself anew: it may have been upgraded, or given other labels. While it does not answer, what it said last stands. */
+  /**
+   * Reloads the engine's info, which changes after an upgrade or with new labels. Keeps the previous info if the engine
+   * does not respond.
+   */
   async refresh(): Promise<void> {
     this.#info = (await this.#ask()) ?? this.#info;
   }
 
-  /** Until the engine has answered once, its part is empty: such a node can be given nothing. */
+  /** The engine's facts are empty until it has responded once. No task can be placed on such a node. */
   async read(): Promise<Welcome["node"]> {
     if (this.#info === undefined && (await this.#answersSoon())) await this.refresh();
     const info = this.#info;
@@ -77,7 +84,7 @@ export class NodeFactsReader {
   }
 }
 
-/** The names that images use: amd64, arm64. */
+/** Converts an architecture to the name that images use, such as amd64 or arm64. */
 export function platformArch(arch: string): string {
   const names: Readonly<Record<string, string>> = { x86_64: "amd64", x64: "amd64", aarch64: "arm64" };
   return names[arch] ?? arch;

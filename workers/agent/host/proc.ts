@@ -1,4 +1,5 @@
-// What the kernel says of this host: boot id, memory, processor time, disk. Small reads of /proc; nothing is kept.
+// Reads the host's boot id, memory usage, CPU time and disk space from the kernel. The reads are small, and nothing is
+// cached.
 
 import { readFileSync, statfsSync } from "node:fs";
 
@@ -6,7 +7,7 @@ export function readBootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
 }
 
-/** MemTotal − MemAvailable: what cannot be had without taking it from somebody. */
+/** Returns MemTotal − MemAvailable: the memory that is in use and cannot be reclaimed. */
 export function memoryUsedBytes(meminfo: string = readFileSync("/proc/meminfo", "utf8")): number {
   const kib = (name: string): number => Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(meminfo)?.[1] ?? 0);
   return (kib("MemTotal") - kib("MemAvailable")) * 1024;
@@ -14,7 +15,7 @@ export function memoryUsedBytes(meminfo: string = readFileSync("/proc/meminfo", 
 
 export type CpuTimes = { readonly busy: number; readonly total: number };
 
-/** Ticks since boot over all processors. */
+/** Returns the clock ticks since boot, summed over all CPUs. */
 export function cpuTimes(stat: string = readFileSync("/proc/stat", "utf8")): CpuTimes {
   const ticks = (stat.split("\n")[0] ?? "").trim().split(/\s+/).slice(1, 9).map(Number);
   const total = ticks.reduce((sum, part) => sum + part, 0);
@@ -22,13 +23,13 @@ export function cpuTimes(stat: string = readFileSync("/proc/stat", "utf8")): Cpu
   return { busy: total - idle, total };
 }
 
-/** Busy share of all processors between two readings, 0–1. */
+/** Returns the busy fraction of all CPUs between two readings, 0–1. */
 export function cpuFraction(before: CpuTimes, after: CpuTimes): number {
   const total = after.total - before.total;
   return total <= 0 ? 0 : Math.min(1, Math.max(0, (after.busy - before.busy) / total));
 }
 
-/** Of the file system that holds a path. */
+/** Returns the free and total bytes of the file system that contains the path. */
 export function diskBytes(path: string): { readonly free: number; readonly total: number } {
   const stat = statfsSync(path);
   return { free: stat.bavail * stat.bsize, total: stat.blocks * stat.bsize };

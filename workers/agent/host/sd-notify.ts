@@ -1,5 +1,5 @@
-// Words to systemd over NOTIFY_SOCKET (sd_notify(3)): a datagram on a unix socket, which neither Bun nor node:dgram can send, so by libc.
-// Without systemd nothing happens.
+// Sends notifications to systemd over NOTIFY_SOCKET (sd_notify(3)). It calls libc, because neither Bun nor node:dgram
+// can send a datagram on a Unix socket. Without systemd it does nothing.
 
 import { dlopen, FFIType, ptr } from "bun:ffi";
 
@@ -8,17 +8,17 @@ const SOCK_DGRAM = 2;
 const SOCK_CLOEXEC = 0o2000000;
 
 export interface SdNotify {
-  /** READY=1: the agent's sockets answer. */
+  /** READY=1: the agent's sockets accept connections. */
   ready(): void;
   status(text: string): void;
   /** WATCHDOG=1: the main loop is alive. */
   alive(): void;
   stopping(): void;
-  /** EXTEND_TIMEOUT_USEC=: what systemd waits for takes so much longer from now on. */
+  /** EXTEND_TIMEOUT_USEC=: asks systemd to wait for another `ms` from now. */
   extend(ms: number): void;
 }
 
-/** `socketPath`: of NOTIFY_SOCKET; a leading @ means an abstract socket. */
+/** `socketPath` is the value of NOTIFY_SOCKET. A leading @ means an abstract socket. */
 export function createSdNotify(socketPath: string | undefined): SdNotify {
   const send = socketPath === undefined || socketPath === "" ? () => {} : sender(socketPath);
   return {
@@ -46,7 +46,10 @@ function sender(socketPath: string): (text: string) => void {
   };
 }
 
-/** struct sockaddr_un: family, then the path; an abstract name begins with a zero byte and has no end mark. */
+/**
+ * Builds a struct sockaddr_un: the address family, then the path. An abstract name starts with a zero byte and has no
+ * terminating zero.
+ */
 export function socketAddress(path: string): Buffer {
   const isAbstract = path.startsWith("@");
   const name = Buffer.from(isAbstract ? `\0${path.slice(1)}` : `${path}\0`);

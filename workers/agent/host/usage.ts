@@ -1,5 +1,6 @@
-// Reads what the host and its containers have used, from /proc and from cgroups of version 1 or 2. That is a few small files for each container; the
-// engine's own statistics would take a request and up to two seconds for each. What cannot be read is left out: a container may end at any moment.
+// Reads the resource usage of the host and its containers from /proc and cgroup v1 or v2. That takes a few small files
+// per container, whereas the engine's statistics take a request of up to two seconds each. Unreadable values are
+// omitted, because a container may exit at any moment.
 
 import { existsSync, readFileSync } from "node:fs";
 import type { Counters } from "../../../src/core/model/usage-counters.ts";
@@ -8,15 +9,16 @@ import { cpuTimes, memoryUsedBytes } from "./proc.ts";
 
 /** USER_HZ, the unit of /proc/stat on x86_64 and arm64. */
 const TICKS_PER_SECOND = 100;
-/** Their traffic stays on the host, or also passes another link. */
+/** Virtual interfaces, whose traffic stays on the host or also passes through another interface. */
 const INNER_LINKS = /^(davit|docker|veth|br-)/;
 
 type Link = { readonly name: string; readonly received: number; readonly sent: number };
 
-/** `root`: where /proc and /sys are. */
+/** `root` is the directory that contains /proc and /sys. */
 export function hostCounters(root: string): Counters {
   const links = linksIn(read(`${root}/proc/net/dev`));
-  // bonds, bridges and tunnels would count the traffic of a card again; a host that is a container has no card
+  // Prefer physical interfaces, because bonds, bridges and tunnels count their traffic again. A host that is itself a
+  // container has none.
   const cards = links.filter(({ name }) => existsSync(`${root}/sys/class/net/${name}/device`));
   return {
     cpuSeconds: cpuTimes(read(`${root}/proc/stat`)).busy / TICKS_PER_SECOND,
@@ -25,7 +27,9 @@ export function hostCounters(root: string): Counters {
   };
 }
 
-/** Undefined if the container's process is gone. One on the host's network has no traffic of its own. */
+/**
+ * Returns undefined if the container's process has exited. A container on the host's network gets no traffic counters.
+ */
 export function containerCounters(
   root: string,
   { id, pid, networkPath }: Pick<EngineContainer, "id" | "pid" | "networkPath">,
@@ -41,7 +45,7 @@ export function containerCounters(
   const cpuSeconds = groups.has("cpuacct")
     ? number("cpuacct", "cpuacct.usage") / 1e9
     : number("", "cpu.stat", "usage_usec") / 1e6;
-  // as docker stats counts it
+  // calculated as `docker stats` does it
   const memoryBytes = groups.has("memory")
     ? number("memory", "memory.usage_in_bytes") - number("memory", "memory.stat", "total_inactive_file")
     : number("", "memory.current") - number("", "memory.stat", "inactive_file");
@@ -53,8 +57,9 @@ export function containerCounters(
 }
 
 /**
- * The container's folders below /sys/fs/cgroup, by controller; that of version 2 has the name "". A path ends at the container's ID, because an init
- * system in the container moves itself further down. Without the ID, the process number belongs to somebody else by now.
+ * Returns the container's folders below /sys/fs/cgroup, by controller; cgroup v2 has the key "". Each path is cut after
+ * the container's id, because an init system in the container moves itself into a subgroup. Paths without the id are
+ * ignored, because the PID then belongs to another process.
  */
 function groupsOf(text: string, containerId: string): ReadonlyMap<string, string> {
   const groups = new Map<string, string>();
@@ -66,7 +71,7 @@ function groupsOf(text: string, containerId: string): ReadonlyMap<string, string
   return groups;
 }
 
-/** The lines of /proc/net/dev have eight numbers for each direction, bytes first. */
+/** Parses /proc/net/dev. Each line has eight numbers per direction, and the first is the byte count. */
 function linksIn(text: string): readonly Link[] {
   return [...text.matchAll(/^ *([^\s:]+): *(\d+)(?: +\d+){7} +(\d+)/gm)]
     .map(([, name = "", received, sent]) => ({ name, received: Number(received), sent: Number(sent) }))

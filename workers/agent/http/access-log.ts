@@ -1,4 +1,4 @@
-// Requests to a service's routes on this node, as JSON lines of the same shape as a task's log.
+// Streams this node's ingress access log for one service, as JSON lines in the same format as a task's log.
 
 import type { ServerResponse } from "node:http";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -7,10 +7,10 @@ import { readAccessLog } from "../network/ingress/access-log.ts";
 import { beginLines, writeAll } from "./logs.ts";
 
 const USUAL_TAIL = 1_000;
-/** They are held until the oldest is found. */
+/** Limits memory use: the lines are buffered until the oldest one is found. */
 const MAX_TAIL = 100_000;
 
-/** Streams until the log ends, or, when following, until the reader is gone. Throws `invalid_input`. */
+/** Streams until the end of the log or, with `follow`, until the client disconnects. Throws `invalid_input`. */
 export async function sendAccessLog(query: QueryReader<"accessLog">, response: ServerResponse): Promise<void> {
   const service = query.get("service") ?? "";
   const since = query.get("since");

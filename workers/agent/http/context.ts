@@ -1,4 +1,4 @@
-// What the handlers of the bulk socket are given. Types only.
+// Defines the dependencies of the request handlers on the agent's HTTP socket (the bulk socket).
 
 import type { NodeIngressFigures } from "../../../src/core/model/ingress-figures.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";

@@ -1,4 +1,5 @@
-// A command in a task's container, over one upgraded connection: frames in (input, terminal size) and out (output, exit code).
+// Runs a command in a task's container over an upgraded HTTP connection. Incoming frames carry input and the terminal
+// size. Outgoing frames carry output and the exit code.
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
@@ -15,7 +16,9 @@ import { functionOf } from "./logs.ts";
 
 export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
 
-/** Runs until the command ends or the connection does. Throws before the upgrade when it cannot be started. */
+/**
+ * Runs until the command exits or the connection closes. If the command cannot be started, throws before the upgrade.
+ */
 export async function serveExec(
   context: BulkContext,
   taskId: string,
@@ -91,12 +94,12 @@ function takeFrame(session: ExecSession, frame: ExecFrame): void {
     readonly cols?: unknown;
     readonly rows?: unknown;
   };
-  // a terminal that cannot be resized any more has ended: its exit code is on the way
+  // Resizing fails only if the command has exited, and its exit code is about to be sent.
   if (typeof size.cols === "number" && typeof size.rows === "number")
     session.resize(size.cols, size.rows).catch(() => {});
 }
 
-/** What the coordinator asks for, as it writes it into the address of the call. */
+/** Parses an exec request from the URL's query parameters. */
 export function readExecRequest(query: QueryReader<"exec">): ExecRequest {
   const argv = readArgv(query.get("argv"));
   const tty = query.get("tty") === "1";
@@ -111,13 +114,13 @@ export function readExecRequest(query: QueryReader<"exec">): ExecRequest {
   };
 }
 
-/** A program and its words, as the coordinator writes them into the address of a call. */
+/** Parses the `argv` query parameter: a JSON array with a program and its arguments. */
 export function readArgv(text: string | null): readonly string[] {
   try {
     const argv: unknown = JSON.parse(text ?? "");
     if (Array.isArray(argv) && argv.length > 0 && argv.every((part) => typeof part === "string")) return argv;
   } catch {
-    // falls through: said below
+    // Invalid JSON is reported below.
   }
   throw new DavitError("invalid_input", "exec: argv must be a JSON array of texts with at least one");
 }

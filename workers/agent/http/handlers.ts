@@ -29,7 +29,7 @@ export type ReceivedRequest = {
   readonly json: () => Promise<unknown>;
 };
 
-/** A handler sees only the parts that the contract gives its request. */
+/** The parts of a request that the contract defines for this endpoint. */
 type RequestOf<Name extends AgentEndpoint> = {
   readonly [Part in keyof AgentRequest<Name> & keyof ReceivedRequest]: Part extends "query"
     ? QueryReader<Name>
@@ -96,7 +96,10 @@ export function handlerOf(name: AgentEndpoint): Handler {
   return HANDLERS[name] as Handler;
 }
 
-/** What the agent holds and sees, for people who look into a node. No secrets: sections are named, logins left out. */
+/**
+ * Returns the agent's state for debugging. It contains no secrets: tasks are only summarised, and registry logins are
+ * omitted.
+ */
 function stateOf(core: AgentCore): object {
   return {
     nodeId: core.nodeId,

@@ -1,13 +1,13 @@
-// Commands that the coordinator runs on this host as root: they bring another version of davit here. A coordinator could do the same by a
-// privileged container, so this gives it no right that it lacks; but it works on a host without any image.
+// Runs commands from the coordinator on this host as root, to upgrade davit. This grants no new privilege, because a
+// coordinator could do the same with a privileged container. Unlike a container, it needs no image.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { HostCommandHead } from "../../../src/core/protocol/agent-api.ts";
 import { type CommandEnd, runOnHost } from "../network/run-command.ts";
 
-/** Packages may have to be installed. */
+/** Long enough to install packages. */
 const MAX_TIMEOUT_MS = 20 * 60_000;
-/** The first line names the command: a script of some kilobytes. */
+/** The limit for the request's first line, which holds the command: a script of a few kilobytes. */
 const MAX_HEAD_BYTES = 256 * 1024;
 const MAX_OUTPUT_CHARS = 1024 * 1024;
 

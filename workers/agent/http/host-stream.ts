@@ -1,5 +1,6 @@
-// A program of this host, run as root, whose input and output pass through the coordinator: it copies the data of volumes. Frames are those of
-// a command in a container. Whichever side is slower sets the pace, and the program ends with the connection.
+// Runs a program on this host as root and streams its input and output to the coordinator, to copy volume data. It uses
+// the same frames as exec in a container. Both directions apply backpressure, and the program is killed when the
+// connection closes.
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
@@ -8,24 +9,26 @@ import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "../../../src/core
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
 import { readArgv, UPGRADE_RESPONSE } from "./exec.ts";
 
-/** The end of what it says when it fails: its last lines. */
+/** How much of the end of the program's stderr is kept for the exit frame. */
 const MAX_SAID_CHARS = 4_096;
 
-/** Runs until the program ends or the connection does. Throws before the upgrade when the request names no program. */
+/**
+ * Runs until the program exits or the connection closes. If the request names no program, throws before the upgrade.
+ */
 export async function serveHostStream(
   query: QueryReader<"hostStream">,
   socket: Duplex,
   head: Uint8Array,
 ): Promise<void> {
   const [program = "", ...words] = readArgv(query.get("argv"));
-  // a group of its own, so that all programs of a pipe end together
+  // Use a separate process group, so that all processes of a pipeline can be killed together.
   const child = spawn(program, words, { env: HOST_ENVIRONMENT, detached: true });
   const end = (): void => {
     if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return;
     try {
       process.kill(-child.pid, "SIGKILL");
     } catch {
-      // it has just ended
+      // The process has just exited.
     }
   };
   socket.write(UPGRADE_RESPONSE);
@@ -35,7 +38,7 @@ export async function serveHostStream(
     if (!socket.write(encodeExecFrame(EXEC_FRAME.stdout, bytes))) child.stdout.pause();
   });
   socket.on("drain", () => child.stdout.resume());
-  // a program that ends before it read all of its input tells why by its exit code
+  // The write fails if the program exits before it has read all input. The exit code reports that failure.
   child.stdin.on("error", () => undefined);
   takeInput(child.stdin, socket, head, end);
   const { promise: gone, resolve: leave } = Promise.withResolvers<undefined>();
@@ -49,7 +52,7 @@ export async function serveHostStream(
   socket.end();
 }
 
-/** An empty frame ends the input. */
+/** Forwards input frames to the program. An empty frame closes its standard input. */
 function takeInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8Array, fail: () => void): void {
   const decoder = new ExecFrameDecoder();
   const take = (bytes: Uint8Array): void => {

@@ -1,8 +1,8 @@
-// Loads an image that the coordinator sends into the engine.
+// Loads an image from the coordinator into Docker.
 
 import type { BulkContext } from "./context.ts";
 
-/** Then the coordinator is gone, and the other nodes are asked. */
+/** If no data arrives for this long, the coordinator counts as gone, and the image is requested from other nodes. */
 const SILENCE_MS = 30_000;
 
 export async function loadImage(

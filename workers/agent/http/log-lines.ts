@@ -1,16 +1,16 @@
-// Pieces of a container's output, each line led by the engine's timestamp, as lines with time and stream. Pure but for its buffers.
+// Splits chunks of container output into lines, and separates Docker's timestamp prefix from the text of each line.
 
 import type { LogChunk } from "../../../src/ports/container-engine.ts";
 
 export type LogLine = { readonly stream: "stdout" | "stderr"; readonly at: string; readonly text: string };
 
-/** A line without an end is cut here: nobody reads it, and it must not fill the memory. */
+/** An unterminated line is split at this length, to limit memory use. */
 export const MAX_LINE_CHARS = 64 * 1024;
 
 export class LogLines {
   readonly #rest = { stdout: "", stderr: "" };
   readonly #decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
-  /** Time of a line of which the beginning was given already. */
+  /** The timestamp of a line whose first part has already been returned. */
   readonly #begun = { stdout: "", stderr: "" };
 
   push(chunk: LogChunk): LogLine[] {
@@ -24,7 +24,7 @@ export class LogLines {
     return lines;
   }
 
-  /** What came without a newline at the end. */
+  /** Returns the remaining output that has no final newline. */
   end(): LogLine[] {
     const streams = ["stdout", "stderr"] as const;
     return streams
@@ -33,8 +33,8 @@ export class LogLines {
   }
 
   /**
-   * The engine keeps a line over 16 KiB in pieces, and leads each of them by the time of the first: that says where they were joined. A program
-   * that writes the same nanosecond by itself does not matter.
+   * Docker stores a line over 16 KiB in pieces and prefixes each piece with the first piece's timestamp, so every
+   * occurrence of that timestamp is removed. A program is very unlikely to print the same nanosecond timestamp itself.
    */
   #take(stream: LogLine["stream"], line: string, isWhole: boolean): LogLine {
     const at = /^\d{4}-\d\d-\d\dT\S+(?= |$)/.exec(line)?.[0] ?? this.#begun[stream];

@@ -1,4 +1,5 @@
-// A task's logs as JSON lines {stream, at, text, attempt}: of one attempt, or of the newest and, when following, of each one after it.
+// Streams a task's logs as JSON lines {stream, at, text, attempt}. Sends either one requested attempt, or the newest
+// attempt and, with `follow`, every later one.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
@@ -13,10 +14,13 @@ import type { SeenContainer } from "../plan/types.ts";
 import type { BulkContext } from "./context.ts";
 import { LogLines, type LogLine } from "./log-lines.ts";
 
-/** How often a follower of a task between two attempts looks for the next one. */
+/** How often a followed log checks for the task's next attempt. */
 const NEXT_ATTEMPT_LOOK_MS = 200;
 
-/** Streams until the logs end, or, when following, until the task is gone or the reader is. Throws `not_found` when there is no container. */
+/**
+ * Streams until the end of the logs or, with `follow`, until the task stops or the client disconnects. Throws
+ * `not_found` if the task has no container.
+ */
 export async function sendLogs(
   context: BulkContext,
   taskId: string,
@@ -42,7 +46,8 @@ export async function sendLogs(
     ...(tail === undefined ? {} : { tail }),
     ...(since === undefined ? {} : { sinceMs: since }),
   };
-  // a function is stopped when it hangs or runs out of memory, and the attempt before says so
+  // A function is restarted if it hangs or runs out of memory. The reason is in the previous attempt's log, so that is
+  // sent too.
   if (container !== undefined && wanted === undefined && functionOf(context, taskId) !== undefined) {
     const before = containerOf(context, taskId, attemptOf(container) - 1);
     if (before !== undefined) await streamOne(context, before, { ...options, follow: false }, response, reading);
@@ -92,7 +97,7 @@ async function streamOne(
   await write(response, [...lines.end(), ...(await killedLine(context, container, options.sinceMs))], attempt);
 }
 
-/** A function that the kernel killed could not write why it ended. */
+/** Returns an extra log line for a function that the OOM killer ended, because it could not log the reason itself. */
 async function killedLine(
   context: BulkContext,
   { id, labels }: SeenContainer,
@@ -107,7 +112,7 @@ async function killedLine(
   ];
 }
 
-/** The task, if it is one of a function. */
+/** Returns the task's assignment if the task belongs to a function, and undefined otherwise. */
 export function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
   const work = core.held.tasks.get(asId<"task">(taskId ?? ""));
   return work !== undefined && isFunction(work.container) ? work : undefined;
@@ -121,7 +126,7 @@ async function write(response: ServerResponse, lines: readonly LogLine[], attemp
   );
 }
 
-/** Answers with JSON lines that are still to come; the signal aborts when the reader is gone. */
+/** Starts a JSON lines response. The returned signal aborts when the client disconnects. */
 export function beginLines(response: ServerResponse): AbortSignal {
   const reading = new AbortController();
   response.on("close", () => reading.abort());
@@ -130,7 +135,10 @@ export function beginLines(response: ServerResponse): AbortSignal {
   return reading.signal;
 }
 
-/** Waits for a reader that is slower than what comes, so that memory stays bounded; does nothing once it is gone. */
+/**
+ * Writes text and waits for a slow client, so that memory use stays bounded. Does nothing after the client has
+ * disconnected.
+ */
 export async function writeAll(response: ServerResponse, text: string): Promise<void> {
   if (response.destroyed || response.write(text)) return;
   await new Promise<void>((resolve) => {

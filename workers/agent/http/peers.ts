@@ -1,4 +1,4 @@
-// The way from this node to one of its peers, measured when a coordinator asks for it.
+// Measures the network path from this node to a peer, at the coordinator's request.
 
 import type { PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -7,7 +7,10 @@ import type { AgentCore } from "../agent-core.ts";
 import { measurePeer } from "../network/check/measure.ts";
 import { runOnHost } from "../network/run-command.ts";
 
-/** `peer`: a node's id. `stream`: 1 to measure throughput too. Rejects with `not_found` or `not_yet`. */
+/**
+ * The query parameter `peer` is a node ID, and `stream=1` also measures throughput. Rejects with `not_found` or
+ * `not_yet`.
+ */
 export async function measurePeers(core: AgentCore, query: QueryReader<"peers">): Promise<PeerMeasurement> {
   const mesh = Object.values(core.routes.sections)
     .map(({ content }) => content)

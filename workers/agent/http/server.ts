@@ -1,5 +1,6 @@
-// The bulk socket: HTTP/1.1 on a unix socket, for what must not hold up the control stream: logs, exec, state. Each request carries a
-// token of the issuer for this node and this use.
+// Serves the agent's HTTP API on a Unix socket (the bulk socket). It handles requests that must not delay the control
+// stream, such as logs, exec and state. Each request needs a token from the cluster's issuer for this node and the
+// endpoint's scope.
 
 import { rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
@@ -12,7 +13,7 @@ import { openToGroup } from "../session/control-server.ts";
 import type { BulkContext } from "./context.ts";
 import { type Handler, handlerOf, type ReceivedRequest } from "./handlers.ts";
 
-/** Streams (logs, exec) at once: what a handful of people watching need, and no more than the agent's memory bears. */
+/** The limit for concurrent streams (logs, exec). It is enough for several users and bounds the agent's memory use. */
 export const MAX_STREAMS = 64;
 const STATUS: Readonly<Record<string, number>> = {
   unauthenticated: 401,
@@ -45,7 +46,7 @@ export async function serveBulk(
     }
   };
   const server = createServer((request, response) => void answer(context, request, response, counted));
-  // an image may take hours to arrive
+  // An image upload can take hours.
   server.requestTimeout = 0;
   server.on(
     "upgrade",
@@ -113,7 +114,7 @@ async function upgrade(
   }
 }
 
-/** Finds the handler of a request, and checks that its token has the endpoint's scope. */
+/** Finds the handler for a request and checks that its token has the endpoint's scope. */
 async function accept(
   context: BulkContext,
   request: IncomingMessage,

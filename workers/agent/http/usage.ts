@@ -1,11 +1,12 @@
-// Answers the coordinator's question for the counters of this node, its tasks and its ingress. Nothing is measured unless it asks.
+// Returns the usage counters of this node, its tasks and its ingress. They are measured only when the coordinator
+// requests them.
 
 import { setImmediate, setTimeout } from "node:timers/promises";
 import type { TaskCounters, UsageReading } from "../../../src/core/model/usage-counters.ts";
 import { containerCounters, hostCounters } from "../host/usage.ts";
 import type { BulkContext } from "./context.ts";
 
-/** A proxy that hangs must not hide CPU and memory. */
+/** If the proxy hangs, the CPU and memory counters must still be returned. */
 const PROXY_MS = 2_000;
 
 export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
@@ -20,7 +21,7 @@ export async function readUsage({ core, ingress }: BulkContext): Promise<UsageRe
     const [taskId, counters] = [labels["davit.task"], containerCounters("", container)];
     if (taskId === undefined || counters === undefined) continue;
     tasks[taskId] = { ...counters, containerId: id, ageMs: core.clock.nowMs() - startedAtMs };
-    // heartbeats and DNS answers do not wait for a hundred containers
+    // Yield to the event loop, so that a hundred containers do not delay heartbeats and DNS responses.
     await setImmediate();
   }
   return { ...host, tasks, services };

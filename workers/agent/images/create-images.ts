@@ -1,4 +1,5 @@
-// Puts together what a node does with stored images. It listens for peers only once it has such an image: other clusters get no open port for it.
+// Assembles the node's handling of the cluster's stored images. The node listens for peers only once it has such an
+// image, so clusters without stored images have no open port for it.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
@@ -9,7 +10,7 @@ import type { AgentCore } from "../agent-core.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
 
-/** After a boot, the engine and the mesh come later than the agent. */
+/** Listening is retried, because after a boot the engine and the mesh start later than the agent. */
 const RETRY_MS = 3_000;
 
 type Input = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {

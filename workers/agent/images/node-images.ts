@@ -1,5 +1,6 @@
-// The cluster's stored images on this node. The engine has the only copy of them here. A task that needs one waits until the coordinator has sent it;
-// if the coordinator is away or does not have it, the other nodes are asked.
+// Manages the cluster's stored images on this node, which exist only in the engine. A task that needs one waits until
+// the coordinator has sent it. If the coordinator is disconnected or lacks the image, the node fetches it from other
+// nodes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
@@ -9,9 +10,9 @@ import { type ContainerEngine, EngineError, type ImageArchives } from "../../../
 import type { Log } from "../../../src/ports/log.ts";
 
 const LOOK_EVERY_MS = 3_000;
-/** A coordinator in contact begins to send within a second or two. */
+/** A connected coordinator starts sending within one or two seconds. */
 export const ASK_PEERS_AFTER_MS = 15_000;
-/** Longer than a restart of the coordinator, so that it fails no update. */
+/** Longer than a restart of the coordinator, so that a restart does not make an update fail. */
 export const GIVE_UP_AFTER_MS = 120_000;
 const MAX_FAILED_LOADS = 3;
 
@@ -23,15 +24,15 @@ export type NodeImagesInput = {
   readonly clock: Clock;
   readonly log: Log;
   readonly isInContact: () => boolean;
-  /** The images of this node's tasks. */
+  /** Returns the images of this node's tasks. */
   readonly assigned: () => readonly string[];
-  /** Gives `load` the image of the first peer that has it. Rejects with what each of them said. */
+  /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
   readonly fromPeers: (reference: string, load: (archive: Archive) => Promise<void>) => Promise<void>;
-  /** This node has something for its peers. */
+  /** Called after an image was loaded, which the node can now offer to its peers. */
   readonly onLoaded: () => void;
 };
 
-/** What became of an image while a task waits for it. */
+/** The state of an image that a task is waiting for. */
 type Wait = { wake: () => void; isLacking: boolean; readonly failures: string[] };
 
 export class NodeImages {
@@ -43,7 +44,7 @@ export class NodeImages {
     this.#input = input;
   }
 
-  /** Resolves when the engine has the image. One call at a time for each image. */
+  /** Resolves when the engine has the image. Calls for the same image must not overlap. */
   async fetch(reference: string): Promise<void> {
     const { engine, clock } = this.#input;
     const wait: Wait = { wake: () => undefined, isLacking: false, failures: [] };
@@ -75,7 +76,7 @@ export class NodeImages {
       wait.wake();
     }
     const hasImage = this.#loads.has(reference) || (await engine.inspectImage(reference)) !== undefined;
-    // after a failure nothing is left out: the engine may not have what it seemed to have
+    // after a failed load, request all layers: the engine may lack some that it seemed to have
     if (hasImage || layers === undefined || (wait?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
     let knownLayers = 0;
     for (const other of await this.list()) {
@@ -86,7 +87,7 @@ export class NodeImages {
     return { hasImage, knownLayers };
   }
 
-  /** Gives an archive to the engine. If the image is being loaded already, that counts. */
+  /** Loads an archive into the engine. If the image is already being loaded, returns that load's promise. */
   load(reference: string, archive: Archive): Promise<void> {
     const loading =
       this.#loads.get(reference) ??
@@ -101,7 +102,7 @@ export class NodeImages {
   async keep({ references }: KeptImages): Promise<KeptAnswer> {
     const { engine, log, assigned } = this.#input;
     const kept = new Set(references);
-    // an image that arrives may lie on the layers of one that is to go
+    // remove nothing during a load: the new image may depend on the layers of one that is to be removed
     if (this.#loads.size > 0) return { isDone: false };
     let isDone = true;
     for (const image of (await this.list()).filter((reference) => !kept.has(reference))) {
@@ -117,7 +118,7 @@ export class NodeImages {
     return { isDone };
   }
 
-  /** References of the stored images that the engine has. */
+  /** Returns the references of the stored images that the engine has. */
   async list(): Promise<readonly string[]> {
     return (await this.#input.engine.listImages()).flatMap(({ tags }) => tags).filter(isClusterImage);
   }
@@ -129,13 +130,13 @@ export class NodeImages {
       onLoaded();
     } catch (error) {
       this.#waits.get(reference)?.failures.push(reasonOf(error));
-      // containerd's store names an image before it has unpacked it
+      // remove the broken image: containerd's store tags an image before it has unpacked it
       await engine.removeImage(reference).catch(() => undefined);
       throw error;
     }
   }
 
-  /** True if a peer gave the image, false if waiting goes on. */
+  /** Fetches the image from peers if that is due. Returns true on success, and false to keep waiting. */
   async #triesPeers(reference: string, { isLacking, failures }: Wait, waitedMs: number): Promise<boolean> {
     const { isInContact, fromPeers } = this.#input;
     const image = shortReference(reference);

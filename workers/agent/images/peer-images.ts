@@ -1,5 +1,6 @@
-// Stored images between nodes, by HTTP on the mesh. Who asks proves with a token which node it is. Who answers is not trusted: the reference contains
-// the digest that the image must have, and the engine gets an archive of our own with nothing else in it.
+// Transfers stored images between nodes by HTTP over the mesh. The client authenticates as a node with a token. The
+// server is not trusted: the client checks the image against the digest in its reference, and gives the engine a
+// rewritten archive with only that image.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -14,11 +15,11 @@ import type { Signer, Verifier } from "../../../src/ports/signer.ts";
 const SCOPE = "peer:images";
 const CHALLENGE = "davit-challenge";
 const ANSWER_MS = 3_000;
-/** The classic image store copies all layers before it sends the first byte. */
+/** Long, because Docker's classic image store copies all layers before it sends the first byte. */
 const SILENCE_MS = 300_000;
-/** An agent fetches three images at a time. */
+/** Several challenges can be pending, because an agent fetches three images at a time. */
 const MAX_CHALLENGES_OF_PEER = 8;
-/** The challenge binds a token to now; it names an end all the same. */
+/** The challenge already prevents reuse of a token, but the token gets an expiry time anyway. */
 const TOKEN_SECONDS = 60;
 
 type Peer = Pick<MeshNode, "nodeId" | "name" | "meshAddress" | "agentKey">;
@@ -27,7 +28,7 @@ type Load = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
 export type PeerImagesInput = {
   readonly nodeId: string;
   readonly port: number;
-  /** All nodes of the mesh, this one too. */
+  /** Returns all nodes of the mesh, including this one. */
   readonly nodes: () => readonly Peer[];
   readonly engine: Pick<ContainerEngine, "inspectImage"> & Pick<ImageArchives, "saveImage">;
   readonly signer: Signer;
@@ -35,7 +36,7 @@ export type PeerImagesInput = {
   readonly newNonce: () => string;
   readonly clock: Clock;
   readonly log: Log;
-  /** Where an image lies until it is checked. */
+  /** The folder that holds a downloaded image until it is verified. */
   readonly folder: string;
 };
 
@@ -48,7 +49,7 @@ export class PeerImages {
     this.#input = input;
   }
 
-  /** Listens, unless it does already. Throws while the node has no mesh address. */
+  /** Starts listening, unless it already does. Throws while the node has no mesh address. */
   listen(): void {
     const { nodes, nodeId, port } = this.#input;
     const hostname = nodes().find((node) => node.nodeId === nodeId)?.meshAddress;
@@ -65,7 +66,7 @@ export class PeerImages {
     await this.#server?.stop(true);
   }
 
-  /** Gives `load` the image of the first peer that has it. Rejects with what each of them said. */
+  /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
   async fetch(reference: string, load: Load): Promise<void> {
     const { nodes, nodeId, log } = this.#input;
     const said: string[] = [];
@@ -82,7 +83,7 @@ export class PeerImages {
 
   async #fetchFrom(peer: Peer, reference: string, load: Load): Promise<void> {
     const { clock, folder } = this.#input;
-    // few agents ever need these
+    // imported on demand, because few agents ever need these modules
     const [{ readArchive }, { manifestDigest, writeArchive }, { unlessSilent }] = await Promise.all([
       import("../../../src/images/read-archive.ts"),
       import("../../../src/images/write-archive.ts"),
@@ -139,14 +140,14 @@ export class PeerImages {
       return new Response(null, { status: 401, headers: { [CHALLENGE]: nonce } });
     }
     server.timeout(request, 0);
-    // other images of this host are not the cluster's
+    // serve only the cluster's stored images, not other images on this host
     const reference = query.get("reference") ?? "";
     if (!isClusterImage(reference) || !isImageName(reference) || (await engine.inspectImage(reference)) === undefined)
       return new Response(null, { status: 404 });
     return new Response(engine.saveImage(reference, request.signal));
   }
 
-  /** Each challenge is good for one request. */
+  /** Verifies the peer's token and consumes its challenge. Each challenge is valid for one request. */
   async #isProved({ nodeId, agentKey = "" }: Peer, authorization: string): Promise<boolean> {
     try {
       const claims = await this.#input.verifierOf(agentKey).verify(authorization.replace(/^Bearer /, ""));

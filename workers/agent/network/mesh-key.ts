@@ -1,16 +1,19 @@
-// The node's WireGuard key pair (X25519, RFC 7748): made on the node, in a file that only root reads; the public half is told, the private
-// one never leaves it.
+// Creates and reads the node's WireGuard key pair (X25519, RFC 7748). The private key is generated on the node, is
+// stored in a file that only root can read, and never leaves the node. Only the public key is reported.
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
 import { DavitError } from "../../../src/core/model/errors.ts";
 
 const KEY_BYTES = 32;
-/** What stands before the key's bytes in PKCS #8 and SPKI encodings of X25519 (RFC 8410). */
+/** The bytes that precede the key in the PKCS #8 and SPKI encodings of X25519 (RFC 8410). */
 const PRIVATE_PREFIX = Buffer.from("302e020100300506032b656e04220420", "hex");
 const PUBLIC_PREFIX_BYTES = 12;
 
-/** Base64 of the public key; makes the pair at `path`, which then holds base64 of the private one as `wg` reads it. */
+/**
+ * Returns the public key in base64. If `path` does not exist, generates a private key and stores it there in base64, as
+ * `wg` expects.
+ */
 export function ensureMeshKey(path: string): string {
   const known = readKey(path);
   if (known !== undefined) return publicKeyOf(known, path);

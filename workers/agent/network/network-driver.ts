@@ -1,7 +1,8 @@
-// Makes the routes true on this node: hands the newest view to each part, one part at a time, again whenever something changed, with
-// growing waits when a part fails. There are two stages. The first is what containers need before they start. The second serves callers from
-// outside, with the view that the first has put in force. A slow or failing ingress delays no container and no packet rule. It does delay the
-// report that routes are applied, because it may still lead to a task that was withdrawn.
+// Applies the routes on this node. It passes the newest view to each network controller in turn, repeats on every
+// change, and retries failures with backoff. The first stage sets up what containers need before they start. The second
+// stage (ingress) serves external clients, using the view that the first has processed. A slow or failing ingress
+// therefore delays no container and no firewall rule. It does delay the report that the routes are applied, because it
+// may still route to a deregistered task.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -13,11 +14,13 @@ import type { NetworkPart, NetworkState, NetworkView } from "../../../src/ports/
 import { tasksProvidedFor } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
-/** Until then a node that leads calls to what is gone goes on doing so: short, and a look costs little. */
+/**
+ * The backoff limit is low, because the node may route to removed tasks until a retry succeeds, and a retry is cheap.
+ */
 const LAST_RETRY_MS = 4_000;
-/** A look although nothing was heard: somebody else may have changed the host's rules. */
+/** Interval for reconciling without a change, because another program may have changed the host's rules. */
 const RELOOK_MS = 30_000;
-/** A part that takes longer is shown as what is waited for. */
+/** A controller that takes longer than this is reported as not finished yet. */
 export const SLOW_MS = 5_000;
 
 export type NetworkInput = { readonly view: NetworkView; readonly position: WorkPosition };
@@ -26,13 +29,13 @@ type NetworkDriverContext = {
   readonly parts: readonly NetworkPart[];
   readonly clock: Clock;
   readonly log: Log;
-  /** What is to be made true now; undefined until the node has both of its documents. */
+  /** Returns the view to apply. Undefined until the node has both its assignments and its routes. */
   readonly input: () => NetworkInput | undefined;
-  /** More is in force, or what is in the way changed. */
+  /** Called when a view has been applied or the reported problems have changed. */
   readonly onChange: () => void;
-  /** One part is in force so, whatever became of the others. */
+  /** Called when one controller has applied a view, whether or not the others succeed. */
   readonly onPart: (part: NetworkPart, view: NetworkView) => void;
-  /** Each part was handed this or newer, whether it failed or not. */
+  /** Called when every controller has been given this input or a newer one, even if some failed. */
   readonly onRound: (input: NetworkInput) => void;
 };
 
@@ -54,12 +57,12 @@ class NetworkDriver {
     });
   }
 
-  /** Routes up to here are in force, as this process has seen for itself. */
+  /** The newest version of the routes that this agent process has applied. */
   get applied(): WorkPosition | undefined {
     return this.#applied;
   }
 
-  /** What is in the way, in words; undefined when nothing is. */
+  /** Describes the current problems, or is undefined if there are none. */
   get trouble(): string | undefined {
     return this.#troubles.size === 0
       ? undefined
@@ -67,7 +70,7 @@ class NetworkDriver {
   }
 
   get state(): NetworkState {
-    // a node whose agent drives no part has nothing to wait for
+    // Without controllers, tasks have nothing to wait for.
     if (this.#context.parts.length === 0) return { isInForceFor: () => true, reason: "" };
     const provided = this.#provided;
     const waiting =
@@ -75,7 +78,7 @@ class NetworkDriver {
     return { isInForceFor: (taskId) => provided.has(taskId), reason: this.trouble ?? waiting };
   }
 
-  /** Something changed, or may have: make it true. Any number of calls before that are one. */
+  /** Requests a reconcile. Calls made before it starts are merged into one. */
   wake(): void {
     if (this.#context.parts.length === 0) {
       const input = this.#context.input();
@@ -97,14 +100,14 @@ class NetworkDriver {
       if (await this.#round(input)) this.#tookEffect(input);
       this.#context.onRound(input);
     }
-    // what is told as a trouble though all is in force that can be is looked at ever more seldom, too
+    // Problems that a controller reports after a successful apply are also retried with backoff.
     const isFine = this.#troubles.size === 0;
     const waitMs = isFine ? RELOOK_MS : this.#retryMs;
     this.#retryMs = isFine ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, LAST_RETRY_MS);
     return waitMs;
   }
 
-  /** True when every part is in force, with this view or a newer one. */
+  /** Runs every controller. Returns true if all of them applied this view or a newer one. */
   async #round(first: NetworkInput): Promise<boolean> {
     let isWhole = true;
     for (const part of this.#context.parts) {
@@ -154,7 +157,7 @@ class NetworkDriver {
 export class NetworkLanes {
   readonly #base: NetworkDriver;
   readonly #doors: NetworkDriver | undefined;
-  /** What the doors are to be made true to. */
+  /** The input for the ingress stage. */
   #handedOn: NetworkInput | undefined;
 
   constructor(context: Omit<NetworkDriverContext, "onRound">) {
@@ -171,7 +174,7 @@ export class NetworkLanes {
     });
   }
 
-  /** Routes up to here are in force in both, as this process has seen for itself. */
+  /** The newest version of the routes that both stages of this agent process have applied. */
   get applied(): WorkPosition | undefined {
     const base = this.#base.applied;
     if (this.#doors === undefined || base === undefined) return base;
@@ -179,7 +182,7 @@ export class NetworkLanes {
     return doors !== undefined && comparePositions(doors, base) > 0 ? base : doors;
   }
 
-  /** What is in the way, in words; undefined when nothing is. */
+  /** Describes the current problems of both stages, or is undefined if there are none. */
   get trouble(): string | undefined {
     const all = [this.#base.trouble, this.#doors?.trouble].filter((each) => each !== undefined);
     return all.length === 0 ? undefined : all.join("; ");
@@ -189,7 +192,7 @@ export class NetworkLanes {
     return this.#base.state;
   }
 
-  /** Something changed, or may have: make it true. Any number of calls before that are one. */
+  /** Requests a reconcile. Calls made before it starts are merged into one. */
   wake(): void {
     this.#base.wake();
   }

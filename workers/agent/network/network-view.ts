@@ -1,4 +1,4 @@
-// From the documents that a node holds to what its network parts are handed. Pure.
+// Builds the network view, the input of the network controllers, from the node's assignments and routes. Pure.
 
 import type {
   CertificateRoutes,
@@ -16,7 +16,7 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { NodeWork, TaskWork } from "../../../src/core/model/work.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
-/** Undefined until the node has both documents, and is in the mesh that its routes describe. */
+/** Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. */
 export function networkView(
   node: NodeWork | undefined,
   tasks: ReadonlyMap<TaskId, TaskWork>,
@@ -65,12 +65,15 @@ export function networkView(
   };
 }
 
-/** All endpoints of the routes. */
+/** Returns the endpoints of all services in the routes. */
 export function endpointsOf(routes: Routes["sections"]): readonly Endpoint[] {
   return Object.values(routes).flatMap(({ content }) => (content.kind === "service" ? content.endpoints : []));
 }
 
-/** The same view with what is known of the endpoints beside the routes. */
+/**
+ * Returns the view with each endpoint's state replaced by `stateOf`, which adds local knowledge such as peers' health
+ * reports.
+ */
 export function withStandings(view: NetworkView, standingOf: (endpoint: Endpoint) => Standing): NetworkView {
   const services = view.services.map((service) => ({
     ...service,
@@ -79,7 +82,10 @@ export function withStandings(view: NetworkView, standingOf: (endpoint: Endpoint
   return { ...view, services };
 }
 
-/** The node's own tasks whose network such a view provides: those listed in it, and those that have none of ours. */
+/**
+ * Returns this node's tasks whose network is ready once the view is applied: those listed as endpoints, and those that
+ * do not use davit's network.
+ */
 export function tasksProvidedFor(view: NetworkView): ReadonlySet<TaskId> {
   const listed = new Set(view.services.flatMap(({ endpoints }) => endpoints.map(({ taskId }) => taskId)));
   const provided = view.tasks.filter((task) => task.container.networkMode !== undefined || listed.has(task.taskId));

@@ -1,9 +1,10 @@
-// Takes from the host what the network parts put there: the node leaves its cluster. Every part is asked, whatever the others say.
+// Removes davit's network setup from the host when the node leaves its cluster. Every controller is run, even if others
+// fail.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NetworkPart } from "../../../src/ports/node-network.ts";
 
-/** In the reverse of the order in which they are put in force. Gives the exit code; what went wrong is on standard error. */
+/** Runs the controllers' removal in reverse order. Returns the exit code, and prints failures to standard error. */
 export async function removeNetwork(parts: readonly NetworkPart[]): Promise<number> {
   let failed = 0;
   for (const part of parts.toReversed()) {

@@ -1,5 +1,5 @@
-// Runs programs of the host (ip, wg, nft, systemctl) for the parts of the network: argument lists, never a shell, each with an end. What a
-// program said when it failed is in the error.
+// Runs host programs (ip, wg, nft, systemctl) for the network controllers. Commands are argument lists, run without a
+// shell and with a timeout. Errors include the program's output.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -7,27 +7,27 @@ import type { Writable } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
 
 export type CommandOptions = {
-  /** Text, or pieces that are passed on as they come: should they break off, the program is killed. */
+  /** A string, or a stream of chunks. If the stream fails, the program is killed. */
   readonly stdin?: string | AsyncIterable<Uint8Array>;
-  /** Milliseconds after which it is killed. Default: ten seconds. */
+  /** The program is killed after this time. Default: ten seconds. */
   readonly timeoutMs?: number;
-  /** Of each of its two outputs; what comes after that is dropped. Default: all. */
+  /** The limit for stdout and for stderr; further output is dropped. Default: unlimited. */
   readonly maxOutputChars?: number;
 };
 
 export type CommandEnd = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
-/** Runs argv[0] to its end. Never rejects: a program that is not there has exit code 127, one that was late 124. */
+/** Runs a command to completion. Never rejects: the exit code is 127 if the program is missing, and 124 on timeout. */
 export type HostCommand = (argv: readonly string[], options?: CommandOptions) => Promise<CommandEnd>;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
-/** What programs of the host are given. */
+/** The environment for host programs. */
 export const HOST_ENVIRONMENT = {
   PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
   LC_ALL: "C",
 } as const;
 
-/** The real thing. */
+/** Implements HostCommand with a child process. */
 export const runOnHost: HostCommand = ([program = "", ...words], options = {}) => {
   const { stdin = "", timeoutMs = DEFAULT_TIMEOUT_MS, maxOutputChars = Infinity } = options;
   return new Promise((resolve) => {
@@ -39,7 +39,8 @@ export const runOnHost: HostCommand = ([program = "", ...words], options = {}) =
       });
     const timer = setTimeout(() => {
       child.kill("SIGKILL");
-      // a child of its own may live on and keep these open: who waits for their end waits for it
+      // A child of the program may survive and keep these pipes open, which would block anything that waits for them to
+      // close.
       child.stdout.destroy();
       child.stderr.destroy();
       resolve({ exitCode: 124, stdout: said.stdout, stderr: `no end within ${timeoutMs / 1_000} s` });
@@ -52,14 +53,14 @@ export const runOnHost: HostCommand = ([program = "", ...words], options = {}) =
       clearTimeout(timer);
       resolve({ exitCode: code ?? 1, ...said });
     });
-    // a program that ends before it read its input makes the write fail: its exit code tells the story
+    // The write fails if the program exits before reading its input. The exit code reports that case.
     child.stdin.on("error", () => undefined);
     if (typeof stdin === "string") child.stdin.end(stdin);
     else feed(child.stdin, stdin).catch(() => child.kill("SIGKILL"));
   });
 };
 
-/** Reads all of the input, also what the program does not take. */
+/** Writes the input to stdin. It consumes the whole input, even if the program stops reading. */
 async function feed(stdin: Writable, input: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const piece of input) {
     if (stdin.destroyed || stdin.write(piece)) continue;
@@ -68,7 +69,10 @@ async function feed(stdin: Writable, input: AsyncIterable<Uint8Array>): Promise<
   stdin.end();
 }
 
-/** Its standard output. Rejects with `unavailable` and what it said when it does not end with 0; `what` reads "make the mesh". */
+/**
+ * Runs a command and returns its standard output. Rejects with `unavailable` and the program's output unless it exits
+ * with 0. `action` starts the error message, such as "make the mesh".
+ */
 export async function mustRun(
   run: HostCommand,
   what: string,

@@ -1,4 +1,5 @@
-// What the engine is told so that containers stand in the cluster's network: how the bridge is made, and which file is their resolv.conf.
+// Provides the settings with which Docker attaches containers to the cluster's network: the bridge's options and each
+// container's resolv.conf.
 
 import { existsSync, readFileSync } from "node:fs";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
@@ -9,7 +10,7 @@ import { bridgeMtu } from "./mesh/plan-mesh.ts";
 import { linkMtu } from "./mesh/underlay.ts";
 import type { HostCommand } from "./run-command.ts";
 
-/** `resolvConfDirectory`: where the resolver writes the tasks' files. */
+/** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
 export function createWiring(engine: ContainerEngine, run: HostCommand, resolvConfDirectory: string): Wiring {
   return {
     async bridgeOptions(name) {

@@ -1,5 +1,6 @@
-// The listening half of the agents' streams: who speaks must prove which node it is, and what it says is taken in one form only. Streams, sizes
-// and rates are bounded, so that a peer that was taken over can waste little beside its own words.
+// Receives task readiness reports from other agents. A peer must authenticate as its node, and only one message format
+// is accepted. Streams, message sizes and rates are limited, so a compromised peer can do little more than send false
+// reports about its own tasks.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -11,10 +12,10 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
 import type { Verifier } from "../../../src/ports/signer.ts";
 
-/** One in use, one that supersedes it, two half dead ones. */
+/** Allows one stream in use, one that replaces it, and two that are half closed. */
 const MAX_STREAMS_OF_PEER = 4;
 const PROOF_TIMEOUT_MS = 5_000;
-/** Words of one stream within a second; ours are at most twenty-two. */
+/** The limit on reports per stream and second. A davit agent sends at most 22. */
 const MAX_WORDS = 60;
 const RATE_WINDOW_MS = 1_000;
 
@@ -23,25 +24,25 @@ export type ListeningContext = {
   readonly clock: Clock;
   readonly log: Log;
   readonly newNonce: () => string;
-  /** Verifies what one key (JWK text) signed. */
+  /** Returns a verifier for one public key (a JWK string). */
   readonly verifierOf: (publicJwk: string) => Verifier;
-  /** Nodes that may speak. */
+  /** Returns the nodes that may connect. */
   readonly peers: () => readonly MeshNode[];
   readonly onWord: (nodeId: NodeId, tasks: ReadonlySet<string>) => void;
 };
 
 export class ListeningToPeers {
   readonly #context: ListeningContext;
-  /** Open streams by the address that they come from. */
+  /** Open streams by source address. */
   readonly #open = new Map<string, Set<PeerStream>>();
-  /** The one that counts, by node. */
+  /** The current authenticated stream of each node. */
   readonly #speaking = new Map<NodeId, PeerStream>();
 
   constructor(context: ListeningContext) {
     this.#context = context;
   }
 
-  /** Somebody connected from `from`. */
+  /** Handles a new connection from the address `from`. */
   accept(stream: PeerStream, from: string): void {
     const peer = this.#context.peers().find((node) => node.meshAddress === from);
     const streams = this.#open.get(from) ?? new Set();
@@ -58,7 +59,7 @@ export class ListeningToPeers {
     }).begin();
   }
 
-  /** Streams of nodes that are no peers any more end. */
+  /** Closes the streams of nodes that are no longer peers. */
   retain(peers: ReadonlySet<NodeId>): void {
     for (const [id, stream] of this.#speaking) if (!peers.has(id)) stream.close("not a peer any more");
   }
@@ -70,7 +71,7 @@ export class ListeningToPeers {
   }
 }
 
-/** One stream. */
+/** Authenticates one incoming stream and reads its reports. */
 class Hearing {
   readonly #context: ListeningContext;
   readonly #peer: MeshNode;
@@ -128,7 +129,7 @@ class Hearing {
     const claims = await verifierOf(agentKey).verify(token);
     checkClaims(claims, { audience: nodeId, issuer: peerId, scope: PEER_SCOPE, challenge: this.#nonce });
     if (this.#state !== "proving") return;
-    // it may have left the cluster, or come back with another key, while its answer was looked at
+    // The peer may have left the cluster, or rejoined with another key, while its token was being verified.
     const isStill = this.#context.peers().some((node) => node.nodeId === peerId && node.agentKey === agentKey);
     if (!isStill) throw new Error("not a peer any more");
     this.#state = "proved";

@@ -1,14 +1,21 @@
-// What each peer said last of its own tasks, what was found when it fell silent, and what follows for an endpoint: it may be hidden or shown
-// among what the own routes list, and nothing else. Values in, values out; times are boot-time milliseconds of this node.
+// Tracks each peer's last report of its ready tasks, and probe results for the endpoints of silent peers. From these it
+// derives whether an endpoint is ready. It can override the readiness of endpoints that the routes list, but never adds
+// one. Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, Standing } from "../../../src/core/model/routes.ts";
 
-/** Words that may fail to come before a peer counts as silent, with half of one for delays. */
+/**
+ * A peer counts as silent after this many intervals without a report: two missed reports, plus half an interval for
+ * delays.
+ */
 const LIVE_INTERVALS = 2.5;
-/** What a silent peer said against a task counts for so long, while a coordinator can say better. */
+/**
+ * How long a silent peer's report that a task is not ready stays valid while the coordinator is connected and can
+ * provide newer state.
+ */
 export const REMEMBERED_MS = 10_000;
-/** Attempts in a row without an answer that hide an endpoint. */
+/** This many failed probes in a row mark an endpoint as unreachable. */
 const FAILURES = 2;
 
 type Word = { readonly tasks: ReadonlySet<string>; readonly heardMs: number };
@@ -16,16 +23,16 @@ type Word = { readonly tasks: ReadonlySet<string>; readonly heardMs: number };
 export class PeerWords {
   readonly #liveMs: number;
   readonly #words = new Map<NodeId, Word>();
-  /** When a peer was first waited for, before it said anything. */
+  /** When each peer was added. Its silence is measured from then until its first report. */
   readonly #sinceMs = new Map<NodeId, number>();
-  /** Attempts in a row that failed, by address of endpoints of silent peers. */
+  /** The number of failed probes in a row, by endpoint address. Only endpoints of silent peers are probed. */
   readonly #failures = new Map<string, number>();
 
   constructor(intervalMs: number) {
     this.#liveMs = intervalMs * LIVE_INTERVALS;
   }
 
-  /** Takes a peer's word; true when it differs from its last, or broke its silence. */
+  /** Records a peer's report. Returns true if it differs from the previous one or ends a silence. */
   take(nodeId: NodeId, tasks: ReadonlySet<string>, nowMs: number): boolean {
     const before = this.#words.get(nodeId);
     const isNews =
@@ -34,7 +41,7 @@ export class PeerWords {
     return isNews;
   }
 
-  /** These are the peers; what others said is forgotten. */
+  /** Sets the current peers and discards the reports of all other nodes. */
   retain(peers: ReadonlySet<NodeId>, nowMs: number): void {
     for (const id of this.#words.keys()) if (!peers.has(id)) this.#words.delete(id);
     for (const id of this.#sinceMs.keys()) if (!peers.has(id)) this.#sinceMs.delete(id);
@@ -46,13 +53,13 @@ export class PeerWords {
     return word !== undefined && nowMs - word.heardMs < this.#liveMs;
   }
 
-  /** Whether it has said nothing for so long that its endpoints are to be tried. */
+  /** Whether a peer has not reported for long enough that its endpoints should be probed. */
   isSilent(nodeId: NodeId, nowMs: number): boolean {
     const lastMs = this.#words.get(nodeId)?.heardMs ?? this.#sinceMs.get(nodeId);
     return lastMs !== undefined && nowMs - lastMs >= this.#liveMs;
   }
 
-  /** An endpoint was tried; true when that hides or shows it. */
+  /** Records the result of a probe. Returns true if the endpoint's reachability changed. */
   tried(address: string, answered: boolean): boolean {
     const before = this.isHidden(address);
     if (answered) this.#failures.delete(address);
@@ -64,12 +71,15 @@ export class PeerWords {
     return this.#failures.get(address) === FAILURES;
   }
 
-  /** What was found of all other addresses counts no more. */
+  /** Discards the probe results of all other addresses. */
   keepTried(addresses: ReadonlySet<string>): void {
     for (const address of this.#failures.keys()) if (!addresses.has(address)) this.#failures.delete(address);
   }
 
-  /** `isGranted`: a coordinator is in touch with this node. */
+  /**
+   * Returns an endpoint's state from the routes, reports and probes. `hasLease` means that this node is in contact with
+   * a coordinator.
+   */
   standingOf(endpoint: Endpoint, nowMs: number, isGranted: boolean): Standing {
     const { standing, nodeId, taskId, address } = endpoint;
     if (standing === "out") return "out";

@@ -1,5 +1,6 @@
-// What this node knows of its peers' tasks beside its routes: it listens to each peer, speaks to each, and tries the endpoints of those that fell
-// silent. For each endpoint of the routes it says whether it gets new connections, and wakes whoever asks when that may have changed.
+// Exchanges task readiness directly with the other agents, in addition to the coordinator's routes. It receives and
+// sends reports, and probes the endpoints of silent peers. It decides whether each endpoint gets new connections, and
+// calls `onChange` when that may have changed.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -13,19 +14,21 @@ import { ListeningToPeers } from "./listening-to-peers.ts";
 import { PeerWords } from "./peer-words.ts";
 import { SpeakingToPeers } from "./speaking-to-peers.ts";
 
-/** How often each agent says which of its tasks are ready, when nothing changes. */
+/** How often an agent reports its ready tasks when nothing changes. */
 export const PEER_INTERVAL_MS = 500;
 const HEARD_LOOK_MS = 50;
-/** Endpoints that are tried at once. */
+/** The limit on concurrent probes. */
 const MAX_TRIES = 64;
-/** The challenge binds an agent's token to now; it names an end all the same. */
+/**
+ * The lifetime of an agent's token. The challenge already proves that it is fresh, but it has an expiry time anyway.
+ */
 const TOKEN_SECONDS = 60;
 
 export type PeerPorts = {
   readonly links: PeerLinks;
-  /** Verifies what one key (JWK text) signed. */
+  /** Returns a verifier for one public key (a JWK string). */
   readonly verifierOf: (publicJwk: string) => Verifier;
-  /** Milliseconds; absent: PEER_INTERVAL_MS. */
+  /** Default: PEER_INTERVAL_MS. */
   readonly intervalMs?: number;
 };
 
@@ -37,11 +40,11 @@ export type PeersContext = PeerPorts & {
   readonly newNonce: () => string;
   readonly fraction: () => number;
   readonly isGranted: () => boolean;
-  /** Ids of the node's own ready tasks; undefined while that is not known. */
+  /** Returns the ids of this node's ready tasks, or undefined while they are unknown. */
   readonly ready: () => ReadonlySet<string> | undefined;
-  /** What the routes say now. */
+  /** Returns the endpoints in the current routes. */
   readonly endpoints: () => readonly Endpoint[];
-  /** An endpoint's standing is another than before. */
+  /** Called when an endpoint's state has changed. */
   readonly onChange: () => void;
 };
 
@@ -55,9 +58,9 @@ export class Peers {
   #tick: Timer | undefined;
   #isStopped = false;
   readonly #trying = new Set<string>();
-  /** Tasks whose standing is not what the routes say, as they were told last. */
+  /** The ids of the tasks whose state differs from the routes, as of the last comparison, joined by commas. */
   #overruled = "";
-  /** Where the next round of tries begins, when there are more than may be tried at once. */
+  /** Where the next round of probes starts, if there are more endpoints than can be probed at once. */
   #turn = 0;
 
   constructor(context: PeersContext) {
@@ -91,7 +94,7 @@ export class Peers {
     });
   }
 
-  /** The mesh is in force as these routes say. */
+  /** Updates the peers after the mesh has been applied. */
   follow(mesh: MeshRoutes): void {
     if (this.#isStopped || this.#mesh === mesh) return;
     this.#mesh = mesh;
@@ -104,20 +107,23 @@ export class Peers {
     this.#tick ??= clock.after(0, () => void this.#look());
   }
 
-  /** The node's own ready tasks may be others. */
+  /** Call this when the node's set of ready tasks may have changed. */
   changed(): void {
     this.#speaking.changed();
     this.#tellChange();
   }
 
-  /** Resolves when every peer has heard of the last change, or after `atMostMs`. */
+  /** Resolves when every peer has acknowledged the last change, or after `timeoutMs`. */
   async heard(atMostMs: number): Promise<void> {
     const { clock } = this.#context;
     const untilMs = clock.bootMs() + atMostMs;
     while (!this.#speaking.isHeard && clock.bootMs() < untilMs) await clock.sleep(HEARD_LOOK_MS);
   }
 
-  /** The routes are others: what they say and what is known beside them are compared from here on. Who told is looking at both anyway. */
+  /**
+   * Call this when the routes have changed. It resets the baseline for detecting changes, without calling `onChange`,
+   * because the caller reads the new states anyway.
+   */
   routesChanged(): void {
     this.#overruled = this.#context
       .endpoints()
@@ -132,7 +138,7 @@ export class Peers {
     this.#context.links.close();
   }
 
-  /** Whether an endpoint gets new connections from this node. */
+  /** Returns an endpoint's state, which decides whether it gets new connections from this node. */
   standingOf(endpoint: Endpoint): Standing {
     const { clock, isGranted, nodeId, ready } = this.#context;
     if (endpoint.nodeId === nodeId) {
@@ -149,7 +155,7 @@ export class Peers {
   async #look(): Promise<void> {
     const { clock, links, log, nodeId } = this.#context;
     const self = this.#mesh?.nodes.find((node) => node.nodeId === nodeId);
-    // its own mesh address may be missing for a moment
+    // Listening can fail briefly while the node's mesh address is missing.
     const listening =
       self === undefined
         ? Promise.resolve()
@@ -158,7 +164,7 @@ export class Peers {
     if (this.#isStopped) return;
     this.#speaking.speak();
     this.#lookForSilence();
-    // a node without peers sleeps until it gets some
+    // A node without peers stops the timer until it gets some.
     this.#tick = this.#peers().length === 0 ? undefined : clock.after(this.#intervalMs, () => void this.#look());
   }
 
@@ -172,7 +178,7 @@ export class Peers {
     const inTurn = [...ofSilent.slice(first), ...ofSilent.slice(0, first)].slice(0, MAX_TRIES - this.#trying.size);
     this.#turn = first + inTurn.length;
     for (const { address } of inTurn) this.#try(address);
-    // words count for a while only
+    // Reports expire, so states can change without any event.
     if (silent.size > 0 || this.#overruled !== "") this.#tellChange();
   }
 

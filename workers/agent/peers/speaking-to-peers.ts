@@ -1,5 +1,5 @@
-// The speaking half of the agents' streams: to each peer one, opened again whenever it ends or is not answered; on each the whole list of the
-// node's ready tasks, at once when it changes and at every interval all the same.
+// Sends this node's ready tasks to the other agents. It keeps one stream to each peer and reconnects when it closes or
+// stops responding. The full list is sent immediately on a change, and also at every interval.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -11,22 +11,22 @@ import type { PeerStream } from "../../../src/ports/peer-links.ts";
 
 const FIRST_REDIAL_MS = 200;
 const LAST_REDIAL_MS = 2_000;
-/** Words about changes keep this distance, so that many changes at once are few words. */
+/** The minimum time between reports, so that a burst of changes causes only a few. */
 const CHANGES_MS = 50;
-/** Intervals without an answer after which a stream is taken for dead. */
+/** A stream counts as dead after this many intervals without a response. */
 const DEAF_INTERVALS = 6;
 
 export type SpeakingContext = {
   readonly clock: Clock;
   readonly log: Log;
-  /** Between two regular words. */
+  /** The time between two periodic reports. */
   readonly intervalMs: number;
-  /** Between 0 and 1. */
+  /** Returns a random number between 0 and 1, for jitter. */
   readonly fraction: () => number;
   readonly dial: (address: string) => Promise<PeerStream>;
-  /** The answer to a peer's challenge. */
+  /** Returns the signed token that answers a peer's challenge. */
   readonly sign: (to: NodeId, challenge: string) => Promise<string>;
-  /** Ids of the ready tasks; undefined while that is not known. */
+  /** Returns the ids of the ready tasks, or undefined while they are unknown. */
   readonly ready: () => readonly string[] | undefined;
 };
 
@@ -40,7 +40,7 @@ export class SpeakingToPeers {
     this.#context = context;
   }
 
-  /** These are the peers now. */
+  /** Opens and closes connections to match the current peers. */
   retain(peers: readonly MeshNode[]): void {
     const wanted = new Map(peers.map((peer) => [peer.nodeId, peer]));
     for (const [id, { line, address }] of this.#lines) {
@@ -56,7 +56,7 @@ export class SpeakingToPeers {
     }
   }
 
-  /** The ready tasks may be others. */
+  /** Call this when the set of ready tasks may have changed. */
   changed(): void {
     if (this.#soon !== undefined) return;
     const waitMs = this.#lastMs + CHANGES_MS - this.#context.clock.bootMs();
@@ -67,7 +67,7 @@ export class SpeakingToPeers {
     });
   }
 
-  /** Every peer that listens has heard what was said last. */
+  /** Whether every connected peer has acknowledged the last report. */
   get isHeard(): boolean {
     return this.#soon === undefined && [...this.#lines.values()].every(({ line }) => line.isHeard);
   }
@@ -78,14 +78,14 @@ export class SpeakingToPeers {
     this.#lines.clear();
   }
 
-  /** Says it to every peer; to be called at every interval. */
+  /** Sends the report to every peer. Call it at every interval. */
   speak(): void {
     this.#lastMs = this.#context.clock.bootMs();
     for (const { line } of this.#lines.values()) line.speak();
   }
 }
 
-/** The stream to one peer, over all its openings. */
+/** The connection to one peer, across reconnects. */
 class Line {
   readonly #context: SpeakingContext;
   readonly #peer: MeshNode;
@@ -93,7 +93,7 @@ class Line {
   #isProved = false;
   #isStopped = false;
   #heardMs = 0;
-  /** Words that the peer has not answered yet. */
+  /** The number of reports that the peer has not acknowledged yet. */
   #unheard = 0;
   #redialMs = FIRST_REDIAL_MS;
   #redial: Timer | undefined;
@@ -130,7 +130,7 @@ class Line {
     stream.send({ type: "ready", tasks });
   }
 
-  /** Also where nobody listens. */
+  /** Also true while there is no stream to the peer. */
   get isHeard(): boolean {
     return this.#stream === undefined || this.#unheard === 0;
   }

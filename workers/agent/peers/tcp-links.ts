@@ -1,5 +1,5 @@
-// Streams to peers over TCP on the mesh, and the look whether a container's kernel answers. What waits to be written is bounded, and so is a line
-// that comes in.
+// Implements streams to peer agents over TCP on the mesh, and the probe that checks whether a container's address is
+// reachable. The write buffer and the length of incoming lines are limited.
 
 import { connect } from "node:net";
 import type { Socket, TCPSocketListener } from "bun";
@@ -10,9 +10,9 @@ import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 const ANSWER_TIMEOUT_MS = 400;
-/** A port that hardly anybody listens on: what is asked is whether the address is there. */
+/** The discard port, which is rarely open. A refused connection also proves that the address is reachable. */
 const ANSWER_PORT = 9;
-/** Of all peers together; what each may have is the listener's to say. */
+/** The limit for all peers together. health-receiver.ts enforces the limit per peer. */
 const MAX_STREAMS = 1_024;
 
 type Receiver = {
@@ -30,7 +30,10 @@ const HANDLERS = {
   error: (socket: Socket<Receiver | undefined>, error: Error) => socket.data?.ended(error.message),
 };
 
-/** `port`: where agents listen; `answerPort`: what is knocked at. Others than the defaults are for tests. */
+/**
+ * `port` is the port on which agents listen, and `probePort` the port that probes connect to. Only tests override the
+ * defaults.
+ */
 export class TcpLinks implements PeerLinks {
   readonly #port: number;
   readonly #answerPort: number;
@@ -125,7 +128,8 @@ class TcpStream implements PeerStream, Receiver {
 
   send(frame: PeerFrame): void {
     if (this.#ended !== undefined) return;
-    // whole lists: one that waits is replaced by the next only once it is gone, so that at most a few wait
+    // Every report is a full list, so the buffer needs room for only a few. A peer that lets more pile up is
+    // disconnected.
     this.#waiting = Buffer.concat([this.#waiting, Buffer.from(`${JSON.stringify(frame)}\n`)]);
     if (this.#waiting.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer does not read");
     this.drain();

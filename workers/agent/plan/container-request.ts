@@ -1,4 +1,5 @@
-// Name and labels of an attempt's container: by the labels the agent finds its own again, whatever it has forgotten. Pure.
+// Builds the name and labels of an attempt's container. The labels let the agent identify its containers even if it has
+// lost its state.
 
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
@@ -7,7 +8,7 @@ import { BRIDGE, type PlanInput } from "./types.ts";
 
 export const ADDRESS_LABEL = "davit.address";
 
-/** What the engine is asked to make for one attempt. */
+/** Returns the request that creates the container for one attempt. */
 export function containerRequest(input: PlanInput, work: TaskWork, attempt: number): ContainerRequest {
   return {
     name: containerName(work, input.node?.nodeName ?? "node", attempt),

@@ -1,4 +1,5 @@
-// The run of a task that nothing is remembered of: a new task, or one of an agent that lost its files. Pure.
+// Creates the run record for a task that has none: a new task, or a task of an agent that has lost its state files. Has
+// no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -6,9 +7,10 @@ import { firstRun, isEnded, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type SeenContainer, type TaskRun } from "./types.ts";
 
 /**
- * Its newest container is adopted; without one of the attempt that the coordinator knows of, that attempt goes on as if it were remembered:
- * one that began anew at 1 would count for an old one, and what became of it would be believed by nobody. An end that the coordinator knows of
- * stands, too: seen again, it may look like another one, and what the task had is given to others.
+ * Adopts the task's newest container, unless the coordinator's status is further ahead. In that case the record
+ * continues from that status, because a new attempt 1 would look outdated and its results would be ignored. An ended
+ * attempt that the coordinator has recorded also stays as it is: a second inspection could give a different result, and
+ * the task's resources may already be reassigned.
  */
 export function found(input: PlanInput, taskId: TaskId, containers: readonly SeenContainer[]): TaskRun {
   const newest = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
@@ -22,7 +24,10 @@ export function found(input: PlanInput, taskId: TaskId, containers: readonly See
   return { ...first, status: { ...first.status, attempt: attemptOf(newest), containerId: newest.id } };
 }
 
-/** Whether another attempt follows was decided before; when it was due is not known, so it is now. */
+/**
+ * Restores a run record from the coordinator's status. That status shows whether another attempt follows, but not when,
+ * so it starts now.
+ */
 function remembered(known: TaskStatus, first: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
   const run = { ...first, status: known };
   return isEnded(known.state) && !known.exhausted ? nextAttempt(run, bootId, nowMs) : run;

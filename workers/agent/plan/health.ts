@@ -1,11 +1,14 @@
-// What a running container's health check says, and whether the agent has to ask it itself. Without any check a task is ready when it listens.
-// Pure.
+// Evaluates the health of a running container, and decides whether the agent must probe it. A task without a health
+// check is ready when it listens on its ports. Has no side effects.
 
 import { probeSince } from "../../../src/core/protocol/unknown-to-agent.ts";
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, SeenContainer, TaskRun } from "./types.ts";
 
-/** Looks cost little: often at first, then once a second, until it listens or has had its time (tasks/probe-listening.ts). */
+/**
+ * Listen probes are cheap. They run often at first, then once a second, until the task listens or its time limit has
+ * passed (tasks/probe-listening.ts).
+ */
 const LISTEN_CHECK = {
   intervalMs: 1_000,
   timeoutMs: 1_000,
@@ -14,14 +17,14 @@ const LISTEN_CHECK = {
   startIntervalMs: 1_000,
 } as const;
 
-/** What the agent itself has to look at, if anything. */
+/** Returns the probe that the agent must run for the container, if any. */
 export function probeOf(work: TaskWork, container: SeenContainer): { readonly probe?: ProbeTarget } {
   const health = ownCheck(work, container);
   if (health === undefined) return {};
   return { probe: targetOf(work, container.id, health) };
 }
 
-/** The task's health check, if it goes over the network and so works without the engine. */
+/** Returns the task's health check if it uses the network, and therefore works while Docker is down. */
 export function networkProbeOf(work: TaskWork, containerId: string): ProbeTarget | undefined {
   return isOwnProbe(work) && "port" in work.health.probe ? targetOf(work, containerId, work.health) : undefined;
 }
@@ -30,7 +33,7 @@ function targetOf(work: TaskWork, containerId: string, health: AgentCheck): Prob
   return {
     containerId,
     taskId: work.taskId,
-    // in the host's own network a task has no address of its own
+    // A task on the host network has no address of its own.
     address: work.container.networkMode === "host" ? "127.0.0.1" : work.address,
     health,
   };
@@ -42,7 +45,7 @@ function ownCheck(work: TaskWork, container: SeenContainer): AgentCheck | undefi
   return probe === undefined ? undefined : { ...LISTEN_CHECK, probe };
 }
 
-/** Undefined where a health check says more, and where no port is known that somebody could call. */
+/** Returns undefined if the container has a real health check, or if it has no known ports. */
 function listenProbe({ awaits }: TaskWork, container: SeenContainer): ListenProbe | undefined {
   const { pid, engineHealth, declaredPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return undefined;
@@ -52,12 +55,18 @@ function listenProbe({ awaits }: TaskWork, container: SeenContainer): ListenProb
 }
 
 type Health =
-  /** `warning`: what a person should look at although the task gets connections. */
+  /**
+   * `warning` describes a problem for the user, although the task receives connections. The kind `open` means that the
+   * result is still pending.
+   */
   | { readonly kind: "good"; readonly warning?: string }
   | { readonly kind: "bad"; readonly answer: string }
   | { readonly kind: "open"; readonly reason?: string; readonly wakeAtMs?: number };
 
-/** Without any check a task is healthy when it listens; where no port is known, once it has run for its settle time. */
+/**
+ * Returns the container's health. A task without a health check is healthy when it listens. If it has no known ports,
+ * it is healthy once it has run for `settleMs`.
+ */
 export function verdictOf(input: PlanInput, work: TaskWork, run: TaskRun, container: SeenContainer): Health {
   if (isOwnProbe(work)) {
     const verdict = input.verdicts.get(container.id);
@@ -76,35 +85,38 @@ export function verdictOf(input: PlanInput, work: TaskWork, run: TaskRun, contai
   return probe === undefined ? settled(input, work, run) : listening(input, probe, run, container);
 }
 
-/** One that does not listen is not stopped for it: when its time is over it counts as ready, as it always did. */
+/** A task that does not listen is not stopped. When its time limit has passed, it counts as ready. */
 function listening({ verdicts }: PlanInput, probe: ListenProbe, run: TaskRun, { id }: SeenContainer): Health {
   const verdict = verdicts.get(id);
   if (verdict !== undefined)
     return verdict.answer === "" ? { kind: "good" } : { kind: "good", warning: verdict.answer };
-  // an agent that has just started looks again at tasks that were ready before
+  // A restarted agent probes tasks again that were already ready.
   if (run.status.healthy === true) return { kind: "open" };
   return { kind: "open", reason: `waits until it listens on ${portsInWords(awaitedOf(probe))}` };
 }
 
 function settled(input: PlanInput, work: TaskWork, run: TaskRun): Health {
   const settledAtMs = (run.status.startedAtMs ?? input.nowMs) + work.settleMs;
-  // a wall clock that was set back must not keep a task unsettled for long
+  // If the wall clock was set back, the task must not stay pending for long.
   if (input.nowMs >= settledAtMs || settledAtMs > input.nowMs + work.settleMs) return { kind: "good" };
   return { kind: "open", wakeAtMs: settledAtMs };
 }
 
-/** Ports that are only declared count where no others are known. */
+/** Returns the ports to wait for: the published or routed ones, or the declared ones if there are none. */
 export function awaitedOf({ called, declared }: ListenProbe): readonly number[] {
   return called.length > 0 ? called : declared;
 }
 
-/** "port 80", "ports 80 and 443", "ports 1, 2 and 3". */
+/** Formats ports as "port 80", "ports 80 and 443" or "ports 1, 2 and 3". */
 export function portsInWords(ports: readonly number[]): string {
   const last = ports.at(-1);
   return ports.length < 2 ? `port ${last}` : `ports ${ports.slice(0, -1).join(", ")} and ${last}`;
 }
 
-/** Whether the agent runs the check. The engine runs that of the image, and nobody one that only a newer coordinator knows. */
+/**
+ * Returns whether the agent runs the health check itself. Docker runs the image's check, and a kind that is too new for
+ * this agent does not run at all.
+ */
 function isOwnProbe({ health }: TaskWork): boolean {
   const { kind } = health.probe;
   return kind !== "image" && kind !== "none" && probeSince(kind) !== undefined;

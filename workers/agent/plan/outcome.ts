@@ -1,4 +1,5 @@
-// What the end of an operation means for a task's run. What the engine could not even be asked means nothing: it is planned again. Pure.
+// Applies the outcome of an operation to a task's run record. If Docker was unreachable, nothing changes and the
+// operation is planned again. Has no side effects.
 
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import { refusalReason } from "./reasons.ts";
@@ -12,7 +13,7 @@ export type OutcomeContext = {
   readonly portOwner: PortOwner;
 };
 
-/** The run after an operation on its own container, or the same run. */
+/** Returns the run record after an operation on the task's container, or the same object if nothing changes. */
 export function runAfter(
   run: TaskRun,
   work: TaskWork,
@@ -32,19 +33,22 @@ export function runAfter(
   if (operation.kind === "postStart")
     return isAsked && outcome.fault !== "ended" ? condemnStart(run, outcome.reason) : run;
   if (operation.kind !== "create" && operation.kind !== "start") return run;
-  // the image went away after it was looked for: it is fetched again, the attempt goes on
+  // The image was removed after it was inspected. It is pulled again and the attempt continues.
   if (operation.kind === "create" && outcome.fault === "image_not_found") return run;
-  // somebody removed the container between create and start: planning notices
+  // The container was removed between create and start. The next planning pass detects that.
   if (operation.kind === "start" && outcome.fault === "not_found" && /no such container/i.test(outcome.reason))
     return run;
-  // it may run: whoever made another attempt of that would have two. It is looked at before it is asked for again
+  // The container may be running, so a new attempt could result in two. It is inspected before the start is retried.
   if (operation.kind === "start" && outcome.fault === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
   const reason = refusalReason(outcome.fault, outcome.reason, work, context.nodeName, context.portOwner);
   return endAttempt(run, work, { state: "rejected", reason, interrupted: false }, context.nowMs);
 }
 
-/** What is known of an image after a failed pull of it. A present image is used when its registry does not deliver. */
+/**
+ * Returns the image's state after a failed pull. If the registry is unreachable, an image that is already present is
+ * used.
+ */
 export function imageAfterFailure(
   known: ImageFact | undefined,
   image: string,

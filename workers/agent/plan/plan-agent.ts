@@ -1,11 +1,11 @@
-// The agent's whole plan: work, what the engine has, and what is remembered of each task → what to do next. Planning again after
-// everything was done and seen yields nothing. Pure.
+// Computes the agent's next operations from its assignments, Docker's state and the run records. Once all operations
+// are done and observed, planning again returns none. Has no side effects.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
 import type { AgentPlan, Operation, PlanInput, ProbeTarget, SeenContainer, TaskRun } from "./types.ts";
 
-/** Plans every task of the work, and every container of ours that is of none. */
+/** Plans every assigned task, and the removal of this cluster's containers that belong to no assigned task. */
 export function planAgent(input: PlanInput): AgentPlan {
   const byTask = groupByTask(input);
   const operations = new Map<string, Operation>();
@@ -21,7 +21,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.forget === true) forget.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (!plan.settled) unsettled.add(taskId);
-    // two tasks may need one image or volume: one operation for both
+    // Two tasks can need the same image or volume, so operations are deduplicated by subject.
     for (const operation of plan.operations)
       if (!input.busy.has(operation.subject)) operations.set(operation.subject, operation);
     wakeAtMs = Math.min(wakeAtMs, plan.wakeAtMs ?? Infinity);
@@ -47,7 +47,10 @@ function planOne(
   return planRemoval(input, taskId, run, containers);
 }
 
-/** Tasks by id, so that a plan is a function of its input alone. Without work nothing is anybody's to remove. */
+/**
+ * Returns all task IDs, sorted so that the plan is deterministic. Returns none before the first assignments have
+ * arrived, so that nothing is removed.
+ */
 function taskIds(input: PlanInput, byTask: ReadonlyMap<TaskId, readonly SeenContainer[]>): readonly TaskId[] {
   if (input.node === undefined) return [];
   return [...new Set([...input.tasks.keys(), ...input.runs.keys(), ...byTask.keys()])].toSorted();

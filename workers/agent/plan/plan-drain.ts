@@ -1,16 +1,20 @@
-// How long a task that is to shut down goes on for those who are connected to it: until nobody is, or its drain time is over. New
-// connections go elsewhere by then, since every node has left it out of its routes. Pure.
+// Drains the connections of a task that is shutting down: the task keeps running until it has no open connections or
+// its drain time is over. It gets no new connections, because every node has already removed it from its routes. Has no
+// side effects.
 
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import { type Operation, type PlanInput, type SeenContainer, type TaskRun } from "./types.ts";
 
-/** What is under way when the last node leaves it out arrives within it, over a slow link or a busy host too: nobody counts before. */
+/**
+ * The delay before connections are first counted. Connections that were in flight when the last node removed the task
+ * arrive within this time, even on a slow link or a busy host.
+ */
 const IN_FLIGHT_MS = 250;
-/** Later looks: a connection that outlived the first looks is a long one. */
+/** The maximum interval between counts. A connection that outlives the first counts is likely to be long-lived. */
 const LAST_LOOK_MS = 1_000;
 
 export type Drain =
-  /** Nothing is waited for, or no longer. */
+  /** Draining is not needed or has finished. */
   | { readonly kind: "over" }
   | {
       readonly kind: "draining";
@@ -19,13 +23,13 @@ export type Drain =
       readonly wakeAtMs: number;
     };
 
-/** What to do before the container of a task that shuts down is stopped. */
+/** Plans the draining that precedes the stop of a task's container. */
 export function planDrain(input: PlanInput, work: TaskWork, run: TaskRun, container: SeenContainer): Drain {
   const drainMs = work.drainMs ?? 0;
   if (drainMs === 0 || !input.drains || container.state !== "running" || run.condemned !== undefined)
     return { kind: "over" };
   const { nowMs } = input;
-  // a wall clock that was set back must not make it longer
+  // A wall clock that was set back must not extend the drain time.
   const sinceMs = Math.min(run.drainSinceMs ?? nowMs, nowMs);
   const endsAtMs = sinceMs + drainMs;
   const seen = input.connections.get(work.taskId);
@@ -42,7 +46,7 @@ export function planDrain(input: PlanInput, work: TaskWork, run: TaskRun, contai
   return { kind: "draining", run: draining, operations: [look], wakeAtMs: endsAtMs };
 }
 
-/** The longer it has drained, the rarer the looks. */
+/** The interval between counts grows with the time spent draining. */
 function pauseMs(drainedMs: number): number {
   return Math.min(drainedMs / 2, LAST_LOOK_MS);
 }

@@ -1,14 +1,21 @@
-// Tasks that must never run twice: a lease of their own ends, and with it the container, whatever else is under way for the task. Nothing of
-// them is started without a lease, nor at its end. Pure.
+// Enforces the leases of tasks that must never run twice. When a task's lease expires, its container is stopped, even
+// if another operation for the task is in progress. It is not started without a lease, or shortly before the lease
+// expires. Has no side effects.
 
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import { stop } from "./task-operations.ts";
 import { isUp, type Operation, type PlanInput, type SeenContainer, type TaskRun } from "./types.ts";
 
-/** An engine takes its time: nothing is started that would run only to be stopped, or not be up before that. */
+/**
+ * A container is started only if more than this is left of its lease. Docker is slow, so it would otherwise be stopped
+ * right after or even during its start.
+ */
 const START_MARGIN_MS = 5_000;
 
-/** Stops for what runs although its lease is over. Their subject is not the task's: what hangs there must not hold them up. */
+/**
+ * Returns stop operations for containers whose lease has expired. They have their own subject, so that a hanging
+ * operation of the task cannot delay them.
+ */
 export function stopsByLease(
   input: PlanInput,
   work: TaskWork,
@@ -24,25 +31,31 @@ export function stopsByLease(
     }));
 }
 
-/** What a task waits for before its container may be started; undefined when it may. */
+/** Returns why the task must wait for its lease, or undefined if it may start. */
 export function heldByLease(input: Pick<PlanInput, "leaseLeftMs">, { leaseMs }: TaskWork): string | undefined {
   if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > START_MARGIN_MS) return undefined;
   return `waits for its lease: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
 }
 
-/** When the lease ends if nobody confirms it, by the wall clock of the plan; undefined without one, or once it is over. */
+/**
+ * Returns the wall clock time at which the lease expires unless it is renewed. Returns undefined if the task has no
+ * lease or it has already expired.
+ */
 export function leaseEndMs(input: PlanInput, { leaseMs }: TaskWork): number | undefined {
   if (leaseMs === undefined) return undefined;
   const leftMs = input.leaseLeftMs(leaseMs);
   return leftMs > 0 ? input.nowMs + leftMs : undefined;
 }
 
-/** Why it was stopped, in words. */
+/** Returns the status reason for a task that was stopped because its lease expired. */
 export function leaseOver(leaseMs: number): string {
   return `its lease is over: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
 }
 
-/** What was to be stopped at its lease's end and was not goes on by a new one: how it ends then is its own affair. */
+/**
+ * Clears the `unleased` flag if the lease was renewed before the container was stopped. A later exit is then treated as
+ * the task's own.
+ */
 export function leasedAgain(
   input: PlanInput,
   { leaseMs = 0 }: TaskWork,

@@ -1,5 +1,6 @@
-// Decides the status of running tasks while the container engine does not answer. Containers may outlive the engine (live-restore), so each
-// task is judged by its process and by its health check over the network. Checks that need the engine are suspended. Pure.
+// Determines the status of running tasks while Docker does not respond. Containers can outlive Docker (live-restore),
+// so each task is checked by its process and by its network health check. Checks that need Docker are suspended. Has no
+// side effects.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { networkProbeOf } from "./health.ts";
@@ -11,12 +12,12 @@ export type OutageInput = Pick<PlanInput, "tasks" | "runs" | "verdicts"> & {
 };
 
 export type OutagePlan = {
-  /** Runs that change. */
+  /** The run records that have changed. */
   readonly runs: readonly TaskRun[];
   readonly probes: readonly ProbeTarget[];
 };
 
-/** No attempt ends here: only the engine knows the exit code, and whether the task failed. */
+/** Never ends an attempt, because only Docker has the exit code that shows whether the task failed. */
 export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInput): OutagePlan {
   const changed: TaskRun[] = [];
   const probes: ProbeTarget[] = [];
@@ -43,14 +44,14 @@ function judgeLive(run: TaskRun, verdict: Verdict | undefined): TaskRun {
   return { ...run, status: { ...withoutOutage(run).status, healthy: true } };
 }
 
-/** `healthy` is removed, not set to false: an outage of the engine must not count as a failure of a rollout. */
+/** `healthy` is removed instead of set to false, so that a Docker outage does not count as a rollout failure. */
 function markDown(run: TaskRun, outage: NonNullable<TaskStatus["outage"]>, reason: string): TaskRun {
   if (run.status.outage === outage) return run;
   const { healthy: _, ...status } = run.status;
   return { ...run, status: { ...(run.condemned === undefined ? status : run.status), outage, reason } };
 }
 
-/** The run without what was found during an outage. */
+/** Returns the run record without the status that was set during an outage. */
 export function withoutOutage(run: TaskRun): TaskRun {
   const { outage, ...status } = run.status;
   return outage === undefined ? run : { ...run, status: { ...status, reason: run.condemned ?? "" } };

@@ -1,5 +1,6 @@
-// What an attempt needs before its container can be made: the bridge, the image, the volumes, the configs, its host ports. Gives the operations
-// that find out or provide what is missing, or says why the attempt cannot begin. Pure.
+// Checks the prerequisites for creating an attempt's container: the bridge, network, address, image, volumes, configs
+// and host ports. Returns the operations that inspect or provide them, or the reason why the attempt must wait or is
+// rejected. Has no side effects.
 
 import { parsePort, type PortPlace, portOwner } from "../../../src/core/facts/ports.ts";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -13,9 +14,12 @@ import { ADDRESS_LABEL } from "./container-request.ts";
 import { isItsTurn } from "./turn.ts";
 import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./types.ts";
 
-/** How long a failed look at the bridge, or a wrong bridge, is left alone before looking again. */
+/** The delay before the bridge is inspected again, after a failed inspection or a mismatch. */
 export const BRIDGE_RETRY_MS = 5_000;
-/** How often a port or an address that another of our containers still holds is looked at again; its end wakes the planner anyway. */
+/**
+ * How often to recheck a port or address that another davit container still uses. That container's exit also wakes the
+ * planner.
+ */
 const HOLDER_RETRY_MS = 1_000;
 
 export type Preparation =
@@ -24,7 +28,9 @@ export type Preparation =
   | { readonly kind: "waiting"; readonly reason: string; readonly wakeAtMs: number }
   | { readonly kind: "refused"; readonly reason: string };
 
-/** Everything that must be there first. Refusals win over waits, waits over work. */
+/**
+ * Checks all prerequisites. A rejection takes precedence over operations, and operations take precedence over waiting.
+ */
 export function planPrepare(input: PlanInput, work: TaskWork, run: TaskRun): Preparation {
   const parts = [
     prepareBridge(input),
@@ -35,7 +41,7 @@ export function planPrepare(input: PlanInput, work: TaskWork, run: TaskRun): Pre
     ...[...work.container.mounts.flatMap(configsOf), ...secretsOf(work.container)].map((config) =>
       prepareConfig(input, config, run),
     ),
-    // until it starts, the task that it replaces has them
+    // Ports are checked only when the task may start. Until then, the task that it replaces uses them.
     ...(isItsTurn(input, work) ? [preparePorts(input, work)] : []),
   ];
   const refused = parts.find((part) => part.kind === "refused");
@@ -45,12 +51,15 @@ export function planPrepare(input: PlanInput, work: TaskWork, run: TaskRun): Pre
   return parts.find((part) => part.kind === "waiting") ?? { kind: "ready" };
 }
 
-/** Whether something that was looked at may be looked at again. A wall clock that was set back must not put that off. */
+/** Returns whether the bridge may be inspected again. A wall clock that was set back must not delay that. */
 function isDue(atMs: number, nowMs: number): boolean {
   return nowMs >= atMs + BRIDGE_RETRY_MS || nowMs < atMs;
 }
 
-/** Whether a fact is of this attempt; one from the future is from before the wall clock was set back. */
+/**
+ * Returns whether a fact was recorded during this attempt. A time in the future dates from before the wall clock was
+ * set back.
+ */
 function isOfAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
   return atMs >= run.attemptAtMs && atMs <= nowMs;
 }
@@ -91,19 +100,22 @@ function prepareBridge(input: PlanInput): Preparation {
   }
 }
 
-/** An upgrade of the engine leaves its containers on the bridge of before: it is made anew once they are gone. */
+/**
+ * After a Docker upgrade, containers remain on the old bridge. A tolerable mismatch is accepted until they are gone,
+ * and the bridge is then recreated.
+ */
 function isBorne({ fault, containers }: { readonly fault?: BridgeFault; readonly containers: number }): boolean {
   return fault?.isBearable === true && containers > 0;
 }
 
-/** Whatever puts it in force wakes the planner. */
+/** Needs no timer: applying the network configuration wakes the planner. */
 function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskWork): Preparation {
   if (network.isInForceFor(taskId)) return { kind: "ready" };
   const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.reason}`;
   return { kind: "waiting", reason, wakeAtMs: Infinity };
 }
 
-/** A node that was called dead while it lived may come back with containers whose addresses were given away meanwhile. */
+/** A node that was wrongly marked as dead can return with containers whose addresses have since been reassigned. */
 function prepareAddress(input: PlanInput, { address, taskId }: TaskWork): Preparation {
   const holder = input.containers.find(
     (container) =>
@@ -129,7 +141,7 @@ function prepareImage(input: PlanInput, work: TaskWork, run: TaskRun): Preparati
         return { kind: "refused", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
       return working({ kind: "pull", pool: "pull", subject, image });
     case "present":
-      // only a task's first attempt asks the registry again: its later attempts must run what the first one ran
+      // Only a task's first attempt pulls again, because later attempts must run the same image.
       if (pullPolicy === "always" && run.status.attempt === 1 && (fact.pulledAtMs ?? 0) < run.attemptAtMs) {
         return working({ kind: "pull", pool: "pull", subject, image });
       }
@@ -161,7 +173,7 @@ function prepareVolume(input: PlanInput, volume: VolumeWork, run: TaskRun): Prep
           reason: `volume ${name} is gone from ${nodeName}, where its data was: restore it, or start with an empty one: davit volume forget ${name} --node ${nodeName}`,
         };
       }
-      // what it begins with comes first
+      // Fetch the volume's initial contents first.
       const files = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
       return (
         files.find(({ kind }) => kind !== "ready") ??
@@ -171,14 +183,14 @@ function prepareVolume(input: PlanInput, volume: VolumeWork, run: TaskRun): Prep
   }
 }
 
-/** By the label the removal of davit from a host finds the volumes again. */
+/** Adds the cluster label, by which uninstalling davit finds the volume. */
 function ownVolume({ clusterId }: PlanInput, volume: VolumeWork): VolumeWork {
   return { ...volume, labels: { ...volume.labels, "davit.cluster": clusterId } };
 }
 
 type Config = Pick<ConfigMount, "config" | "name"> & { readonly isSecret?: true };
 
-/** Each value once, in however many files and variables it is. */
+/** Returns each secret value once, even if several files and variables use it. */
 function secretsOf(container: ContainerSpec): readonly Config[] {
   const values = new Map(secretUses(container).map(({ secret, value = "" }) => [value, secret]));
   return [...values].map(([config, name]) => ({ config, name, isSecret: true }));
@@ -194,7 +206,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: Config, run
   const fact = input.configs.get(config);
   if (fact !== undefined && isOfAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
   if (!input.isConnected) {
-    // a session that opens wakes the planner
+    // Needs no timer: a new session wakes the planner.
     const reason = `${isSecret === true ? "secret" : "config"} ${name} has not arrived on ${input.node?.nodeName ?? "this node"}, and no coordinator is connected that could send it`;
     return { kind: "waiting", reason, wakeAtMs: Infinity };
   }
@@ -223,7 +235,10 @@ function preparePorts(input: PlanInput, work: TaskWork): Preparation {
   return { kind: "ready" };
 }
 
-/** What the running containers of other tasks publish, with their names. Their labels say the ports, their tasks the addresses. */
+/**
+ * Yields the ports that the running containers of other tasks publish, with the container's name. The ports come from
+ * the labels, and their host addresses from the assignments.
+ */
 function* portsOfOthers(input: PlanInput, work: TaskWork): Iterable<PortPlace & { readonly by: string }> {
   for (const { labels, name, state } of input.containers) {
     const taskId = labels["davit.task"];

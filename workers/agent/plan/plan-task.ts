@@ -1,5 +1,6 @@
-// One task: where its attempt stands, what changes by looking, and the one next thing to do for it. Rules in order; the first that
-// applies decides. An operation under way for the task means: nothing until it ends. Pure.
+// Plans one task: updates its run record from the state of its containers, and returns its next operation. The first
+// rule that applies decides. While an operation for the task is in progress, only a stop on lease expiry is planned.
+// Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -39,10 +40,16 @@ export type TaskPlan = {
 };
 
 const SETTLED: TaskPlan = { operations: [], settled: true };
-/** Exit codes of what the engine or the host stops: also 0, when a container handles SIGTERM. 255: the engine did not see the end. */
+/**
+ * The exit codes of a container that Docker or the host has stopped. They include 0, for a container that handles
+ * SIGTERM, and 255, for an exit that Docker did not observe.
+ */
 const STOPPED_FROM_OUTSIDE: ReadonlySet<number> = new Set([0, 137, 143, 255]);
 
-/** A task that the node is to run, to stop, or to take away. `containers`: all of this task, any attempt. */
+/**
+ * Plans an assigned task, whose desired state is running, shutdown or remove. `containers` are those of all its
+ * attempts.
+ */
 export function planTask(
   input: PlanInput,
   work: TaskWork,
@@ -76,7 +83,10 @@ function planDesired(
   }
 }
 
-/** A task without work, or with work that says remove: stop what runs, remove all, forget. */
+/**
+ * Plans the removal of a task that is unassigned or has the desired state `remove`: stops its containers, removes them,
+ * and then deletes its run record.
+ */
 export function planRemoval(
   input: PlanInput,
   taskId: TaskId,
@@ -118,7 +128,8 @@ function planShutdown(input: PlanInput, work: TaskWork, run: TaskRun, containers
   if (unstarted !== undefined)
     return { run, operations: [remove(taskId, unstarted, "it was never started")], settled: false };
   const current = currentOf(run, containers);
-  // it will make no further attempt: whoever waits for its end (a volume's next writer) may go on
+  // Report that no further attempt follows, so that a task that waits for this one (the next writer of a volume) can
+  // start.
   if (isEnded(run.status.state))
     return {
       run: run.status.exhausted ? run : { ...run, status: { ...run.status, exhausted: true } },
@@ -167,7 +178,7 @@ function planRunning(
     : { ...plan, operations: [remove(taskId, old, "only the last ended attempt is kept")] };
 }
 
-/** A wall clock that was set back to before the attempt's end must not hold the next one up. */
+/** If the wall clock was set back to before the attempt ended, the retry must not be delayed. */
 function isRetryDue(run: TaskRun, nowMs: number): boolean {
   if (run.status.exhausted || run.retryAtMs === undefined) return false;
   return nowMs >= run.retryAtMs || nowMs < run.status.stateAtMs;
@@ -177,7 +188,7 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
   const { taskId } = work;
   if (container === undefined) {
     if (run.status.containerId === undefined) return planCreate(input, work, run);
-    // one that was never started says nothing about the task
+    // The loss of a container that was only prepared and never started does not count as a failure of the task.
     const interrupted = work.onlyPrepare === true && run.status.state === "ready";
     const end = { state: "failed", reason: "its container was removed by somebody else", interrupted } as const;
     return { run: endAttempt(run, work, end, input.nowMs), operations: [], settled: false, wakeAtMs: input.nowMs };
@@ -191,9 +202,9 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
       const reason = heldByLease(input, work);
       if (reason !== undefined)
         return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
-      // it may have been prepared before a reboot, which is no reason for what becomes of it now
+      // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
       const inThisBoot = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
-      // what it waited for is there now; a later attempt goes on saying why the last one ended
+      // The wait is over, so clear its reason. Later attempts keep the reason why the previous one ended.
       const waitIsOver = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
       const starting = advance(inThisBoot, "starting", input.nowMs, { containerId: container.id, ...waitIsOver });
       return {
@@ -205,7 +216,7 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
     case "running":
     case "paused":
     case "restarting":
-      // an engine that has just returned may not have noticed the exit yet: a stop makes it tell the exit code
+      // Right after a restart, Docker may not have noticed the exit yet. A stop makes it report the exit code.
       if (run.status.outage === "exited")
         return { run, operations: [stop(taskId, container, "its process is gone", undefined)], settled: false };
       return planRunningContainer(input, work, withoutOutage(run), container);
@@ -224,7 +235,8 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
 }
 
 function planCreate(input: PlanInput, work: TaskWork, run: TaskRun): TaskPlan {
-  // what is looked up for an attempt is compared with its time: a wall clock that was set back must not have everything looked up for ever
+  // Facts are compared with the attempt's start time. If the wall clock was set back, move that time back too, or the
+  // inspections would repeat forever.
   const made = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
   const preparing = advance(made, "preparing", input.nowMs);
   const preparation = planPrepare(input, work, preparing);
@@ -316,7 +328,7 @@ function planRunningContainer(input: PlanInput, work: TaskWork, before: TaskRun,
   return { ...watched, run: open, ...(verdict.wakeAtMs === undefined ? {} : { wakeAtMs: verdict.wakeAtMs }) };
 }
 
-/** All is well, unless the engine would not give it the limits that it is to have. */
+/** Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits. */
 function reasonLeft(work: TaskWork, { status }: TaskRun): string {
   return status.unresizedTo === work.specVersion ? status.reason : "";
 }
@@ -368,7 +380,9 @@ function currentOf(run: TaskRun, containers: readonly SeenContainer[]): SeenCont
   return containers.find((container) => attemptOf(container) === run.status.attempt);
 }
 
-/** Ended containers of earlier attempts beyond the `keep` newest; their logs go with them. */
+/**
+ * Returns the stopped containers of earlier attempts, except the newest `keep`. Removing them also removes their logs.
+ */
 function oldContainers(run: TaskRun, containers: readonly SeenContainer[], keep: number): readonly SeenContainer[] {
   const old = containers.filter(
     (container) => attemptOf(container) !== run.status.attempt && !isUp(container) && container.state !== "removing",

@@ -1,4 +1,4 @@
-// Sentences for people: why an attempt ended or could not begin. Pure.
+// Builds the messages that explain to users why an attempt ended or could not start.
 
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { PortOwner, SeenContainer } from "./types.ts";
@@ -17,22 +17,25 @@ const SIGNALS: Readonly<Record<number, string>> = {
   28: "SIGWINCH",
 };
 
-/** From the end of a container's grace until the engine has killed it and says so. */
+/** The time after the grace period within which Docker kills a container and reports it. */
 const KILLED_MS = 10_000;
 
-/** Says that somebody else stopped the container. davit's own stops have other reasons, which come first. */
+/**
+ * Returns a message if the container was stopped outside davit. davit's own stops have their own reasons, which callers
+ * check first.
+ */
 export function stoppedByOthers(
   { signal, finishedAtMs, exitCode = 0 }: SeenContainer,
   work: TaskWork,
 ): string | undefined {
   if (signal === undefined || finishedAtMs === undefined) return undefined;
-  // a signal long before, such as one to read a configuration again, has not ended it
+  // A much earlier signal, for example one to reload the configuration, did not cause the exit.
   if (finishedAtMs - signal.atMs > work.container.stopGraceMs + KILLED_MS) return undefined;
   const name = SIGNALS[signal.number] ?? `signal ${signal.number}`;
   return `it was stopped outside davit, for example with docker stop (${name}, exit code ${exitCode})`;
 }
 
-/** Why a container that ran is no longer running. */
+/** Returns the reason why a container exited. */
 export function exitReason(container: SeenContainer, work: TaskWork): string {
   const code = container.exitCode ?? 0;
   if (container.oomKilled === true) {
@@ -50,7 +53,10 @@ export function exitReason(container: SeenContainer, work: TaskWork): string {
   return `exit code ${code}`;
 }
 
-/** Why a task could not be started, from what the engine said. `portOwner`: who holds the port, if that could be found. */
+/**
+ * Returns the reason why a task could not start, based on Docker's error. `portOwner` looks up which process uses a
+ * port.
+ */
 export function refusalReason(
   fault: string,
   message: string,
@@ -70,7 +76,7 @@ export function refusalReason(
   }
 }
 
-/** "8080/tcp" out of the engine's message, if it is one of the task's. */
+/** Returns the task's port ("8080/tcp") that Docker's error message refers to, if it can be determined. */
 export function takenPort(message: string, work: TaskWork): string | undefined {
   for (const match of message.matchAll(/:(\d{1,5})\b/g)) {
     const port = work.hostPorts.find((candidate) => String(candidate.published) === match[1]);

@@ -1,4 +1,5 @@
-// Limits of a running container that are not those of its work any more: what the engine is asked to change, and what came of it. Pure.
+// Changes the resource limits of a running container in place when they differ from its assignment, and records the
+// result. Has no side effects.
 
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -6,18 +7,21 @@ import type { TaskWork } from "../../../src/core/model/work.ts";
 import { advance } from "./transitions.ts";
 import { type Operation, type Outcome, type SeenContainer, type TaskRun, taskSubject } from "./types.ts";
 
-/** Of a container: what it was made with. */
+/** The container label that holds the limits it was created with. */
 export const LIMITS_LABEL = "davit.limits";
 
-/** An engine was asked, and may have done it or not. */
+/** Marks the limits as unknown: an update was sent to Docker, and its result has not arrived. */
 const UNKNOWN_LIMITS = "?";
 
-/** One text for the limits and reservations that an engine is told. */
+/** Returns a comparable string for the limits and the memory reservation that are passed to Docker. */
 export function limitsKey({ limits, reservations }: ResourceSpec): string {
   return canonicalJson({ ...limits, reserved: reservations.memoryBytes });
 }
 
-/** Asks for the change of a running container, or says in the run that it has what its work asks for. */
+/**
+ * Returns a resize operation if the container's limits differ from its assignment. Otherwise records that they are
+ * current.
+ */
 export function planResize(
   work: TaskWork,
   run: TaskRun,
@@ -41,12 +45,15 @@ export function planResize(
     ...(run.status.limitsOf === undefined ? {} : { versionBefore: run.status.limitsOf }),
     ...(memorySwapBytes === undefined ? {} : { memorySwapBytes }),
   };
-  // from here on nobody knows what it has until the engine has answered
+  // The container's limits are unknown until Docker has responded.
   const { limitsOf: _, ...status } = run.status;
   return { run: { ...run, status, limits: UNKNOWN_LIMITS }, operation };
 }
 
-/** The run after the engine was asked. One that could not be asked at all is asked again. */
+/**
+ * Returns the run record after a resize operation. If Docker gave no definite response, the record is unchanged and the
+ * resize is retried.
+ */
 export function resized(
   run: TaskRun,
   operation: Extract<Operation, { kind: "resize" }>,

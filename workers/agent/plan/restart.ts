@@ -1,22 +1,23 @@
-// The restart policy on the node: whether an ended attempt gets another, and when. Backoff doubles and is capped; it starts
-// afresh after an attempt that lasted. Crash loops never spin: even a policy with delay 0 waits from the second time on. Pure.
+// Applies a task's restart policy: decides whether an ended attempt is retried, and when. The backoff doubles up to a
+// cap, and resets after a long-running attempt. Even with a delay of 0, the second consecutive failure waits, so that a
+// crash loop cannot spin. Has no side effects.
 
 import { backoffMs } from "../../../src/core/facts/restarts.ts";
 import type { RestartPolicy } from "../../../src/core/model/service-spec.ts";
 import type { TaskRun } from "./types.ts";
 
-/** The shortest wait from the second failure in a row on, whatever the policy says. */
+/** The minimum delay from the second consecutive failure on, regardless of the policy. */
 export const RETRY_DELAY_MIN_MS = 500;
-/** An attempt that ran so long was no crash loop. */
+/** An attempt that ran at least this long resets the backoff. */
 export const LASTING_RUN_MS = 60_000;
-/** No policy in sight asks for more attempts than this within its window. */
+/** The number of retry times that are kept. No realistic policy allows more attempts within its window. */
 export const MAX_RETRIES_KEPT = 100;
 
 export type Ended = {
   readonly policy: RestartPolicy;
   readonly isJob: boolean;
   readonly succeeded: boolean;
-  /** The host or the engine ended it, not the task itself: does not count, and does not wait. */
+  /** True if the host or Docker ended the attempt. It does not count as a failure and is retried without delay. */
   readonly interrupted: boolean;
   readonly nowMs: number;
 };
@@ -25,7 +26,7 @@ export type RetryDecision =
   | { readonly retryAtMs: number; readonly streak: number }
   | { readonly exhausted: true; readonly why: string };
 
-/** What comes after an attempt that ended. */
+/** Decides whether and when an ended attempt is retried. */
 export function decideRetry(run: TaskRun, ended: Ended): RetryDecision {
   const { policy, nowMs } = ended;
   if (ended.succeeded && (ended.isJob || policy.condition === "on-failure")) return { exhausted: true, why: "" };
@@ -40,7 +41,7 @@ export function decideRetry(run: TaskRun, ended: Ended): RetryDecision {
   return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, streak), streak };
 }
 
-/** Wait before the next attempt after `streak` ends in a row (1 or more). */
+/** Returns the delay before the next attempt, after `streak` consecutive short attempts (1 or more). */
 export function retryDelayMs(firstDelayMs: number, streak: number): number {
   return backoffMs(Math.max(firstDelayMs, streak > 1 ? RETRY_DELAY_MIN_MS : 0), streak);
 }

@@ -1,10 +1,13 @@
-// The operations on one task's containers, as the rules of plan-task.ts ask for them. Pure.
+// Builds the operations on a task's containers for the planner (plan-task.ts).
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import { type Operation, type SeenContainer, taskSubject } from "./types.ts";
 
-/** Stops with the grace and the hooks of the task's spec; without one, by what the container was made with. */
+/**
+ * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop
+ * timeout applies.
+ */
 export function stop(
   taskId: TaskId,
   container: SeenContainer,
@@ -35,7 +38,7 @@ export function start(taskId: TaskId, container: SeenContainer, isRepeat: boolea
   return { kind: "start", pool: "start", subject: taskSubject(taskId), taskId, containerId: container.id, isRepeat };
 }
 
-/** Its subject is not the task's: a task whose hook hangs can still be stopped. */
+/** Has its own subject, so that a task whose hook hangs can still be stopped. */
 export function postStart(taskId: TaskId, container: SeenContainer, attempt: number, spec: ContainerSpec): Operation {
   return {
     kind: "postStart",

@@ -1,4 +1,5 @@
-// The one place where a task's run changes. A state only grows within an attempt; a new attempt starts over with a greater number. Pure.
+// Defines the state transitions of a task's run record. Within an attempt, the state only moves forward. A new attempt
+// starts over with a higher number. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
@@ -9,12 +10,12 @@ import type { TaskRun } from "./types.ts";
 
 const ENDED: ReadonlySet<TaskState> = new Set(["complete", "shutdown", "failed", "rejected", "remove"]);
 
-/** Whether an attempt in this state is over. */
+/** Returns whether this is a final state of an attempt. */
 export function isEnded(state: TaskState): boolean {
   return ENDED.has(state);
 }
 
-/** The first attempt of a task that was just given to this node. */
+/** Returns the run record for the first attempt of a newly assigned task. */
 export function firstRun(taskId: TaskId, bootId: string, nowMs: number): TaskRun {
   const status: TaskStatus = {
     id: taskId,
@@ -27,7 +28,7 @@ export function firstRun(taskId: TaskId, bootId: string, nowMs: number): TaskRun
   return { status, bootId, attemptAtMs: nowMs, streak: 0, retriedAtMs: [] };
 }
 
-/** The attempt after one that ended. */
+/** Returns the run record for the next attempt, after one has ended. */
 export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRun {
   const status: TaskStatus = {
     id: run.status.id,
@@ -42,7 +43,10 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
   return { status, bootId, attemptAtMs: nowMs, streak: run.streak, retriedAtMs };
 }
 
-/** Moves a run on to a later state. A state that is not later, and a change that says nothing new, give the very same run: nobody is told. */
+/**
+ * Advances a run record to a state and applies `changes`. Returns the same object if the state is an earlier one or
+ * nothing changes, so that no update is reported.
+ */
 export function advance(run: TaskRun, state: TaskState, nowMs: number, changes: Partial<TaskStatus> = {}): TaskRun {
   const { status } = run;
   if (stateRank(state) < stateRank(status.state)) return run;
@@ -61,7 +65,7 @@ export type End = {
   readonly changes?: Partial<TaskStatus>;
 };
 
-/** Ends an attempt, and says whether and when another follows. */
+/** Ends an attempt and records whether and when it is retried. */
 export function endAttempt(run: TaskRun, work: TaskWork, end: End, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
   const decision = decideRetry(run, {
@@ -90,12 +94,12 @@ export function endAttempt(run: TaskRun, work: TaskWork, end: End, nowMs: number
   return { ...rest, status, streak: decision.streak, retryAtMs: decision.retryAtMs };
 }
 
-/** Marks an attempt whose container runs, but could not be made ready, to be stopped as failed. */
+/** Marks an attempt as failed whose container runs but could not finish its startup. The planner then stops it. */
 export function condemnStart(run: TaskRun, reason: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, reason } };
 }
 
-/** Marks a running attempt to be stopped as failed. */
+/** Marks an unhealthy attempt as failed. The planner then stops it. */
 export function condemn(run: TaskRun, reason: string, probeAnswer: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer } };
 }

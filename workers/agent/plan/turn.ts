@@ -1,22 +1,32 @@
-// Whether a task may start. One that replaces another waits until that has ended, and the node knows best when it has: it need not ask. Pure.
+// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The node can
+// see that itself, so it does not wait for the coordinator. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskWork } from "../../../src/core/model/work.ts";
 import type { PlanInput, SeenContainer } from "./types.ts";
 
-/** Whether a task is more than prepared: the coordinator says so, or all tasks before it have ended here. */
+/**
+ * Returns whether a task may be started instead of only prepared: either the coordinator allows it, or all its
+ * predecessors on this node have ended.
+ */
 export function isItsTurn(input: Pick<PlanInput, "tasks" | "containers">, { onlyPrepare, after }: TaskWork): boolean {
   if (onlyPrepare !== true) return true;
   return after?.every((taskId) => hasEnded(input, taskId)) === true;
 }
 
-/** It gets no further attempt, and no container of it runs or may come to run: an engine may still be about the start of one that is only made. */
+/**
+ * Returns whether a task gets no further attempt and all its containers have exited. A created container does not count
+ * as exited, because Docker may be starting it.
+ */
 function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">, taskId: TaskId): boolean {
   if (tasks.get(taskId)?.desired === "running") return false;
   return containers.every((container) => container.labels["davit.task"] !== taskId || isDown(container));
 }
 
-/** The view shows a container as ended when the engine has given back its ports. One without ports need not wait for that. */
+/**
+ * A container shows as exited only after Docker has released its ports. For one without ports, the `die` event is
+ * enough.
+ */
 function isDown({ state, labels, hasDied }: SeenContainer): boolean {
   return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");
 }

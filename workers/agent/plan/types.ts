@@ -1,4 +1,4 @@
-// What the agent's planner looks at and what it answers. All data, nothing that acts. Pure.
+// Defines the input and output types of the agent's planner.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -7,59 +7,68 @@ import type { AwaitedPorts, NodeWork, TaskWork, VolumeWork } from "../../../src/
 import type { ContainerRequest, EngineContainer, SentSignal } from "../../../src/ports/container-engine.ts";
 import type { BridgeFault } from "../engine/bridge-options.ts";
 
-/** The engine network that every task joins, and its bridge's name. */
+/** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
 
-/** What the agent remembers of a task over its own restarts: the status it reports, and what the restart policy counts. */
+/**
+ * A task's run record: the status that the agent reports, and the counters for the restart policy. It is stored on disk
+ * and survives agent restarts.
+ */
 export type TaskRun = {
   readonly status: TaskStatus;
-  /** Host's boot in which this attempt was made: an attempt of an earlier boot was ended by the reboot. */
+  /** The ID of the host boot in which this attempt started. An attempt from an earlier boot was ended by the reboot. */
   readonly bootId: string;
-  /** When this attempt was made, wall clock. */
+  /** The wall clock time at which this attempt started. */
   readonly attemptAtMs: number;
-  /** Attempts that failed fast, one after the other: what the backoff doubles by. */
+  /** The number of consecutive attempts that ended quickly. The backoff doubles with each. */
   readonly streak: number;
-  /** When attempts after the first were made because one had ended by itself; bounded by MAX_RETRIES_KEPT. */
+  /** The times of the retries that count against the restart policy. At most MAX_RETRIES_KEPT are kept. */
   readonly retriedAtMs: readonly number[];
-  /** When the next attempt is due; only on ended attempts that get one. */
+  /** When the next attempt is due. Set only on an ended attempt that will be retried. */
   readonly retryAtMs?: number;
-  /** Its post_start hooks ran to their end. */
+  /** The post_start hooks have completed. */
   readonly postStarted?: true;
   /**
-   * What its container was given of limits and memory reservation, by `limitsKey`; absent: as its label says. unknown ("?") from the moment
-   * that an engine is asked to change them until it has answered.
+   * The container's current limits and memory reservation, as a `limitsKey`. If absent, the container's label applies.
+   * The value is "?" while an update is waiting for Docker's response.
    */
   readonly limits?: string;
-  /** What the engine would not give to the running container, by `limitsKey`. */
+  /** The limits that Docker refused to apply to the running container, as a `limitsKey`. */
   readonly refusedLimits?: string;
-  /** It is to shut down, and waits for its connections since then, wall clock. */
+  /** The wall clock time at which the task started to drain its connections for a shutdown. */
   readonly drainSinceMs?: number;
-  /** It is being stopped for this reason and counts as failed once it is down. */
+  /** If set, the container is being stopped for this reason, and the attempt then counts as failed. */
   readonly condemned?: string;
-  /** It is being stopped because its lease is over: that is no failure, and it goes on when the lease does. */
+  /**
+   * The container is being stopped because the task's lease has expired. That is not a failure, and the task restarts
+   * when the lease is renewed.
+   */
   readonly unleased?: true;
 };
 
-/** An exit as it was found by looking: with what the planner needs to say why. */
+/** The details of an exited container that the planner needs to report the reason. */
 export type Examined = { readonly lastOutput: string };
 
 export type SeenContainer = EngineContainer & {
-  /** Set once the end of it was looked into. */
+  /** Set once the exit details have been collected. */
   readonly examined?: Examined;
-  /** The engine said that its process has ended, and may still have its ports. A look at it, which takes longer, forgets this. */
+  /**
+   * Docker has sent a `die` event, but may not have released the ports yet. The inspection that follows clears this
+   * flag.
+   */
   readonly hasDied?: true;
-  /** Found ended when the engine came back, rather than seen ending. */
+  /** The container exited while Docker or the agent was down, so the exit was not observed. */
   readonly endedUnseen?: boolean;
-  /** The last signal that the engine was told to send it. */
+  /** The last signal that was sent to the container through Docker. */
   readonly signal?: SentSignal;
 };
 
-/** It has a process, or is about to have one again. */
+/** Returns whether the container has a process or is restarting. */
 export function isUp({ state }: SeenContainer): boolean {
   return state === "running" || state === "paused" || state === "restarting";
 }
 
-/** Number of the attempt that it is of, by its label. */
+/** Returns the container's attempt number, from its label. */
 export function attemptOf(container: SeenContainer): number {
   return Number(container.labels["davit.attempt"] ?? 0);
 }
@@ -73,7 +82,10 @@ export type ImageFact =
       readonly pulledAtMs?: number;
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
-/** Looked for again for each attempt: the engine would make a vanished volume anew, empty, without a word. */
+/**
+ * Volumes are inspected again for each attempt, because Docker would silently recreate a deleted volume as an empty
+ * one.
+ */
 export type VolumeFact =
   | { readonly kind: "missing"; readonly atMs: number }
   | { readonly kind: "present"; readonly atMs: number }
@@ -84,60 +96,73 @@ export type BridgeFact =
       readonly kind: "present";
       readonly subnet: string;
       readonly containers: number;
-      /** What of its options keeps nodes from reaching each other. */
+      /** The option mismatch that blocks traffic between nodes, if any. */
       readonly fault?: BridgeFault;
       readonly atMs: number;
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 
-/** A config that could not be fetched; one that is held is in `heldConfigs`. */
+/** A config that could not be fetched. Stored configs are listed in `PlanInput.storedConfigs`. */
 export type ConfigFact = { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 
-/** Last word of the probes on one container. */
+/** The current health of a container according to its probes. `answer` is the output of the last failed probe. */
 export type Verdict = { readonly healthy: boolean; readonly answer: string };
 
 export type HeldTasks = ReadonlyMap<TaskId, TaskWork>;
 
-/** Who listens on a host port now ("8080/tcp"; on one address or, without one, on any), in words; undefined when it is free. */
+/**
+ * Describes the process that listens on a host port ("8080/tcp"), on `hostIp` or, without it, on any address. Returns
+ * undefined if the port is free.
+ */
 export type PortOwner = (port: string, hostIp?: string) => string | undefined;
 
 export type PlanInput = {
   readonly clusterId: string;
   readonly nodeId: string;
-  /** Undefined until work was received once: then nothing is touched at all. */
+  /** Undefined until the first assignments have arrived. Until then, nothing is planned. */
   readonly node: NodeWork | undefined;
   readonly tasks: HeldTasks;
   readonly runs: ReadonlyMap<TaskId, TaskRun>;
-  /** What the coordinator knew of a task when it gave all its work: it stands in where nothing is remembered. */
+  /**
+   * Returns the task's status from the coordinator's last full snapshot. It is the fallback for a missing run record.
+   */
   readonly knownOf: (taskId: TaskId) => TaskStatus | undefined;
-  /** Of this cluster only. */
+  /** Only the containers of this cluster. */
   readonly containers: readonly SeenContainer[];
   readonly images: ReadonlyMap<string, ImageFact>;
   readonly volumes: ReadonlyMap<string, VolumeFact>;
   readonly bridge: BridgeFact | undefined;
-  /** A task's container starts only once its node's network provides for it; `reason`: what the others wait for. */
+  /**
+   * A container starts only after the node's network has been configured for its task. `reason` explains what the other
+   * tasks are waiting for.
+   */
   readonly network: { readonly isInForceFor: (taskId: TaskId) => boolean; readonly reason: string };
   readonly heldConfigs: ReadonlySet<string>;
   readonly configs: ReadonlyMap<string, ConfigFact>;
-  /** A coordinator is there to be asked. */
+  /** A coordinator is connected. */
   readonly isConnected: boolean;
-  /** The kernel can be asked about connections. */
+  /** Open connections can be counted, so that tasks can be drained. */
   readonly drains: boolean;
-  /** What it said last, by task. */
+  /** The last connection count of each draining task. */
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   readonly verdicts: ReadonlyMap<string, Verdict>;
-  /** What is left of a task's own lease of this length, in milliseconds; 0 or less: it may not run. */
+  /**
+   * Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, the task must not run.
+   */
   readonly leaseLeftMs: (leaseMs: number) => number;
-  /** Containers that are being stopped. */
+  /** The IDs of the containers that are being stopped. */
   readonly stopping: ReadonlySet<string>;
-  /** Subjects that an operation is under way for. */
+  /** The subjects of the operations that are in progress. */
   readonly busy: ReadonlySet<string>;
   readonly portOwner: PortOwner;
   readonly bootId: string;
   readonly nowMs: number;
 };
 
-/** One thing to do. `subject`: at most one operation at a time has it; `pool`: what limits how many of its like run at once. */
+/**
+ * An action for the agent to execute. At most one operation per `subject` runs at a time. Each `pool` has its own
+ * concurrency limit: `look` is for inspections, and `make` for quick changes.
+ */
 export type Operation = { readonly subject: string; readonly taskId?: TaskId } & (
   | { readonly kind: "inspectBridge"; readonly pool: "look" }
   | { readonly kind: "createBridge"; readonly pool: "make"; readonly subnet: string }
@@ -159,7 +184,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       readonly pool: "start";
       readonly taskId: TaskId;
       readonly containerId: string;
-      /** The engine was asked before, and what came of it is not known. */
+      /** True if an earlier start request had an unknown result. */
       readonly isRepeat: boolean;
     }
   | {
@@ -177,10 +202,13 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       readonly containerId: string;
       readonly version: number;
       readonly resources: ResourceSpec;
-      /** What it had so far, as the run says, and the version that this is of; for an engine that refuses. */
+      /**
+       * The previous limits (as a `limitsKey`) and their spec version. They are restored in the run record if Docker
+       * refuses the change.
+       */
       readonly before: string;
       readonly versionBefore?: number;
-      /** Of the runtime: swap goes along with memory. */
+      /** The swap limit from the runtime options. It must be updated together with the memory limit. */
       readonly memorySwapBytes?: number;
     }
   | { readonly kind: "countConnections"; readonly pool: "look"; readonly taskId: TaskId; readonly address: string }
@@ -191,14 +219,14 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       readonly containerId: string;
       readonly graceMs?: number;
       readonly reason: string;
-      /** Run first, within the grace. */
+      /** The pre_stop hooks. They run first, within the grace period. */
       readonly hooks: readonly Hook[];
     }
   | { readonly kind: "remove"; readonly pool: "make"; readonly containerId: string; readonly reason: string }
 );
 export type Pool = Operation["pool"];
 
-/** What became of an operation, as data. */
+/** The result of an operation. */
 export type Outcome =
   | {
       readonly ok: true;
@@ -210,10 +238,13 @@ export type Outcome =
     }
   | { readonly ok: false; readonly fault: string; readonly reason: string };
 
-/** Whether a container listens: read from the kernel's table of its network, where `pid` runs, without a connection. */
+/**
+ * Checks whether a container listens on its ports. It reads the kernel's socket table for the network namespace of
+ * `pid`, and opens no connection.
+ */
 export type ListenProbe = AwaitedPorts & { readonly kind: "listen"; readonly pid: number };
 
-/** A health check of the specification, or what stands in for one. */
+/** A health check from the spec, or the listen probe that is used if there is none. */
 export type AgentCheck = Omit<HealthSpec, "probe"> & { readonly probe: HealthSpec["probe"] | ListenProbe };
 
 /** A container that the agent itself must probe. */
@@ -226,18 +257,18 @@ export type ProbeTarget = {
 
 export type AgentPlan = {
   readonly probes: readonly ProbeTarget[];
-  /** Runs that change by the plan itself. */
+  /** The run records that this plan changes. */
   readonly runs: readonly TaskRun[];
-  /** Tasks of which nothing is left. */
+  /** The tasks that are completely removed, and whose run records can be deleted. */
   readonly forget: readonly TaskId[];
   readonly operations: readonly Operation[];
-  /** Earliest wall time at which planning again could give something else. */
+  /** The earliest wall clock time at which planning again could give a different result. */
   readonly wakeAtMs?: number;
-  /** Tasks that still have a way to go before they match their work or say why not. */
+  /** The tasks that neither match their assignment yet nor have reported why they cannot. */
   readonly unsettled: ReadonlySet<TaskId>;
 };
 
-/** "start web.1 attempt 2": for logs and people. */
+/** Describes an operation for logs and debugging, such as "pull image nginx". */
 export function describeOperation(operation: Operation): string {
   switch (operation.kind) {
     case "inspectBridge":
@@ -275,7 +306,7 @@ export function describeOperation(operation: Operation): string {
   }
 }
 
-/** The subject of everything that is done for one task's containers. */
+/** Returns the subject that all operations on one task's containers share. */
 export function taskSubject(taskId: string): string {
   return `task/${taskId}`;
 }

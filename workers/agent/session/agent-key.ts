@@ -1,11 +1,11 @@
-// The node's own key pair (Ed25519): made on the node, never leaves it; signs the agent's answers. Plain node:crypto, which is there
-// without loading anything and signs synchronously.
+// Manages the node's Ed25519 key pair, which signs the agent's tokens. The key is generated on the node and never
+// leaves it. Uses node:crypto, which needs no extra module and signs synchronously.
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, type webcrypto } from "node:crypto";
 import { chmod, open, readFile } from "node:fs/promises";
 import type { Claims, Signer } from "../../../src/ports/signer.ts";
 
-/** Makes the key file (0600) unless it is there; gives the public JWK as text either way. */
+/** Creates the key file (mode 0600) unless it exists. Returns the public key as JWK JSON. */
 export async function ensureAgentKey(path: string): Promise<string> {
   try {
     const { privateKey } = generateKeyPairSync("ed25519");
@@ -27,7 +27,7 @@ export async function ensureAgentKey(path: string): Promise<string> {
   return JSON.stringify({ ...createPublicKey(key).export({ format: "jwk" }), alg: "EdDSA", use: "sig" });
 }
 
-/** A signer by the key in a file. Rejects when it is missing or no Ed25519 key. */
+/** Returns a signer that uses the key in this file. Rejects if the file is missing or is not an Ed25519 key. */
 export async function loadAgentSigner(path: string): Promise<Signer> {
   const key = createPrivateKey({
     key: JSON.parse(await readFile(path, "utf8")) as webcrypto.JsonWebKey,

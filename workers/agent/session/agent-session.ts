@@ -1,5 +1,6 @@
-// One conversation with a coordinator, seen from the node: challenge, opening, heartbeats and grants, work in, observations out. It knows
-// ports only. What several sessions share (lease, epoch, held work) is in SessionShared; a newer session ends the older.
+// Implements the agent's side of one session with a coordinator: the challenge and opening, heartbeats and lease
+// renewals, incoming assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments)
+// is in SessionShared. A newer session closes the older one.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
@@ -21,9 +22,9 @@ import { checkOpening } from "./check-token.ts";
 import { HeldText } from "./held-text.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
 
-/** Frames of observations are so far apart at least: the first is sent at once, what is seen meanwhile goes with the next. */
+/** The minimum interval between `observe` frames. The first change is sent immediately, and later ones are batched. */
 export const OBSERVE_BATCH_MS = 30;
-/** A coordinator that connects and then says nothing is let go. */
+/** The connection is closed if the coordinator does not open the session within this time. */
 export const OPENING_TIMEOUT_MS = 10_000;
 
 export class AgentSession implements OpenSession {
@@ -39,11 +40,11 @@ export class AgentSession implements OpenSession {
   #openingTimer: Timer;
   #heartbeatTimer: Timer | undefined;
   #batchTimer: Timer | undefined;
-  /** Boot time of the last frame of observations. */
+  /** When the last `observe` frame was sent, in boot time. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
   readonly #changed = new Map<string, TaskStatus>();
   readonly #gone = new Set<string>();
-  /** Parts of a change of the routes whose last part has not come. */
+  /** The parts of a routes delta that have arrived so far. */
   #routesParts: RoutesDelta[] = [];
 
   constructor(stream: AgentStream, shared: SessionShared) {
@@ -70,7 +71,7 @@ export class AgentSession implements OpenSession {
     return this.#shared.clock.after(OPENING_TIMEOUT_MS, () => this.close("no opening in time"));
   }
 
-  /** Tells of changed tasks, within OBSERVE_BATCH_MS. */
+  /** Reports changed and removed tasks, within OBSERVE_BATCH_MS. */
   observe(statuses: readonly TaskStatus[], gone: readonly string[]): void {
     if (!this.#isOpen || this.#isClosed) return;
     for (const status of statuses) {
@@ -85,12 +86,15 @@ export class AgentSession implements OpenSession {
     this.#batchTimer ??= this.#shared.clock.after(Math.max(0, OBSERVE_BATCH_MS - sinceMs), () => this.#flush());
   }
 
-  /** Sends a frame of facts; nothing before the opening. */
+  /** Sends a frame. Does nothing unless the session is open. */
   tell(frame: Parameters<OpenSession["tell"]>[0]): void {
     if (this.#isOpen && !this.#isClosed) this.#stream.send(frame);
   }
 
-  /** The contents of a config that the work mounts. Rejects with DavitError `not_found` or `unavailable`. */
+  /**
+   * Fetches the contents of a config that an assigned task mounts. Rejects with a DavitError: `not_found` or
+   * `unavailable`.
+   */
   fetchConfig(config: string): Promise<Uint8Array> {
     return this.#configs.fetch(config);
   }
@@ -117,7 +121,10 @@ export class AgentSession implements OpenSession {
     this.#shared.ended(this, reason);
   }
 
-  /** Frames are worked off one by one: a grant never waits, work is durable before the next work is looked at. */
+  /**
+   * Lease renewals are handled immediately. Other frames are queued, so that each delta is on disk before the next one
+   * is handled.
+   */
   #receive(frame: CoordinatorFrame): void {
     if (this.#isClosed) return;
     if (frame.type === "grant") return this.#takeGrant(frame);
@@ -149,7 +156,7 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  /** Says what this node has to a coordinator that has not opened the session, and need not. */
+  /** Sends a part of this node's state report. The coordinator does not need to open the session for this. */
   async #tellHeld({ token, offset }: AskHeld): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");
     this.#openingTimer.cancel();
@@ -178,7 +185,7 @@ export class AgentSession implements OpenSession {
     const token = await shared.signChallenge(frame.nonce);
     const node = await shared.nodeFacts();
     if (this.#isClosed) return;
-    // while this opening waited, a later start of the coordinator may have been obeyed
+    // During the awaits above, the epoch of a newer coordinator start may have been accepted.
     if (shared.epochs.newest?.nonce !== opening.epoch.nonce)
       return this.refuse("superseded", "a later start of the coordinator took its place");
     shared.issuerTime.learn(opening.issuedAtMs);
@@ -257,7 +264,7 @@ export class AgentSession implements OpenSession {
   }
 }
 
-/** The coordinator shows it as the node's message. */
+/** Returns the error for a protocol version mismatch. The coordinator shows it as the node's message. */
 function otherOpening(protocol: number): string {
   return protocol < OPENING_VERSION
     ? "this coordinator is too old for the node's agent: run davit upgrade with the newest davit"

@@ -1,5 +1,6 @@
-// Which of the issuer's tokens this node obeys. The signature is the verifier's; here are the claims: for this node, for this use, in
-// time by the issuer's clock, and for an opening: bound to this very challenge.
+// Validates the claims of the coordinator's tokens after the verifier has checked the signature. A token must be for
+// this node and scope. A request token must be valid by the issuer's clock, and an opening token must contain this
+// session's challenge.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -7,12 +8,15 @@ import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { Claims, Verifier } from "../../../src/ports/signer.ts";
 import type { IssuerTime } from "./issuer.ts";
 
-/** Tokens are cut to the second, and travel. */
+/** Allows for transit time, and for token times being truncated to seconds. */
 const LEEWAY_SECONDS = 2;
 
 export type Opening = { readonly epoch: Epoch; readonly issuedAtMs: number };
 
-/** The epoch of an opening. Throws `unauthenticated` or `forbidden`. Expiry is not judged: the fresh challenge binds it to now. */
+/**
+ * Validates an opening token and returns its epoch. Throws `unauthenticated` or `forbidden`. Expiry is not checked,
+ * because the challenge proves that the token is fresh.
+ */
 export async function checkOpening(
   verifier: Verifier,
   token: string,
@@ -31,12 +35,15 @@ export async function checkOpening(
 export type RequestContext = {
   readonly verifier: Verifier;
   readonly nodeId: string;
-  /** What this node obeys; undefined before its first session. */
+  /** The newest epoch that this node has accepted. Undefined before its first session. */
   readonly newest: Epoch | undefined;
   readonly issuerTime: IssuerTime;
 };
 
-/** The claims of a token for one request. Throws `unauthenticated` or `forbidden`, and `not_yet` when no coordinator has spoken since the agent started. */
+/**
+ * Validates a request token and returns its claims. Throws `unauthenticated` or `forbidden`, or `not_yet` if no session
+ * has been opened since the agent started.
+ */
 export async function checkRequest(context: RequestContext, token: string, scope: string): Promise<Claims> {
   const { newest } = context;
   const claims = await context.verifier.verify(token);
@@ -51,10 +58,10 @@ export async function checkRequest(context: RequestContext, token: string, scope
   return claims;
 }
 
-/** How long the agent's own token is good for; the coordinator checks it at once, bound to its challenge. */
+/** The lifetime of the agent's own token. The coordinator verifies it immediately, against its challenge. */
 const WELCOME_TOKEN_SECONDS = 60;
 
-/** What the agent's token says that answers a coordinator's challenge. */
+/** Returns the claims of the token with which the agent responds to a coordinator's challenge. */
 export function welcomeClaims(nodeId: string, challenge: string, nowMs: number): Claims {
   const iat = Math.floor(nowMs / 1_000);
   return {

@@ -1,4 +1,5 @@
-// The unix socket on which coordinators open control streams, over SSH. Frames as lines, with a limit on what may wait to be written.
+// Listens on the Unix socket on which coordinators open control streams over SSH. Each frame is one line, and the write
+// queue is bounded.
 
 import { chmodSync, chownSync, rmSync } from "node:fs";
 import type { Socket, UnixSocketListener } from "bun";
@@ -7,12 +8,12 @@ import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import { type CoordinatorFrame, MAX_QUEUED_BYTES } from "../../../src/core/protocol/frames.ts";
 import type { AgentStream } from "./shared.ts";
 
-/** Streams at once: one is in use, one supersedes it, and a few may be half dead. */
+/** The limit for concurrent streams: the active one, its successor, and a few that may be dead but not yet closed. */
 const MAX_STREAMS = 8;
-/** A welcome with all tasks may be larger than the queue allows later on. */
+/** A `welcome` frame with all tasks can exceed the normal queue limit. */
 const MAX_WAITING_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
 
-/** Opens the socket (0660, group `groupId`) and hands each connection over as a stream. */
+/** Opens the socket (mode 0660, group `groupId`) and passes each connection to `accept` as a stream. */
 export function listenForControl(
   path: string,
   groupId: number | undefined,
@@ -42,7 +43,7 @@ export function listenForControl(
   return listener;
 }
 
-/** root:davit 0660: the coordinator's SSH user reaches it, others do not. */
+/** Sets root:davit and mode 0660, so that only root and the coordinator's SSH user can connect. */
 export function openToGroup(path: string, groupId: number | undefined): void {
   if (groupId !== undefined) chownSync(path, 0, groupId);
   chmodSync(path, 0o660);
@@ -86,7 +87,7 @@ class SocketStream implements AgentStream {
     try {
       for (const frame of this.#decoder.push(bytes)) this.#onFrame(frame as CoordinatorFrame);
     } catch (error) {
-      // otherwise the coordinator sees only that the stream ended
+      // Send the reason, or the coordinator would see only that the stream ended.
       this.send({ type: "refuse", code: "protocol", message: reasonOf(error) });
       this.close(reasonOf(error));
     }

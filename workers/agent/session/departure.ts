@@ -1,15 +1,22 @@
-// The host shuts down: the coordinator is asked to move tasks elsewhere, and the shutdown waits for that as long as it makes sense.
+// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. It stops waiting when they have
+// moved, when the coordinator is unreachable, or after a timeout.
 
 import type { LeavingFrame } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 
-/** Without a first answer by then the coordinator is an older one, or hangs. */
+/** The timeout for the first response. A coordinator that takes longer is too old for this feature, or hangs. */
 export const ANSWER_MS = 5_000;
-/** A shutdown never waits longer: enough for a start and a stop in order, and less than systemd gives other services. */
+/**
+ * The maximum delay of a shutdown. It is enough to start a replacement and then stop the task, and shorter than
+ * systemd's stop timeout for other services.
+ */
 export const LEAVE_MS = 60_000;
-/** A peer on a busy host may take so long to hear that nothing here is ready. */
+/**
+ * How long to wait for peers to receive the report that no task here is ready. A peer on a busy host can take this
+ * long.
+ */
 export const HEARD_MS = 5_000;
-/** Peers that have heard it lead nobody here any more within it. */
+/** The time that peers need after that report to stop routing to this node. */
 export const HUSH_MS = 1_000;
 const LOOK_MS = 1_000;
 
@@ -17,7 +24,7 @@ export type DepartureInput = {
   readonly clock: Clock;
   readonly tell: (frame: LeavingFrame) => void;
   readonly isConnected: () => boolean;
-  /** The coordinator has answered within the lease: a session may stay open over a link that is cut. */
+  /** Returns whether the node's lease is valid. A session can look open even though the link is down. */
   readonly isGranted: () => boolean;
 };
 
@@ -25,7 +32,7 @@ export class Departure {
   readonly #input: DepartureInput;
   readonly #startedMs: number;
   readonly #over = Promise.withResolvers<string>();
-  /** Tasks that are still on their way, as the coordinator said last. */
+  /** The number of tasks that are still moving, as last reported by the coordinator. */
   #tasks: number | undefined;
 
   constructor(input: DepartureInput) {
@@ -35,19 +42,19 @@ export class Departure {
     this.#look();
   }
 
-  /** Resolves with how it ended, in words. */
+  /** Resolves with the reason when the shutdown may continue. */
   get over(): Promise<string> {
     return this.#over.promise;
   }
 
-  /** What the host waits for, in a few words. */
+  /** A short status text that says what the shutdown is waiting for. */
   get state(): string {
     return this.#tasks === undefined
       ? "the host shuts down: asks the coordinator to move tasks away"
       : `tasks that move away before the host shuts down: ${this.#tasks}`;
   }
 
-  /** The coordinator told how many tasks are still on their way. */
+  /** Records the coordinator's report of how many tasks are still moving. */
   hear(tasks: number): void {
     this.#tasks = tasks;
     this.#judge();

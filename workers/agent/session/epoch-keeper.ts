@@ -1,5 +1,6 @@
-// The newest (epoch, nonce) that this node has obeyed, and whether a coordinator's chain goes on from it. It is durable before anything
-// is done for that coordinator: so a machine that comes back with old data cannot take the node over.
+// Stores the newest coordinator epoch (number and nonce) that this node has accepted, and accepts only a coordinator
+// whose epoch chain contains it. The epoch is on disk before the agent acts for that coordinator, so a coordinator that
+// returns with old data cannot take over the node.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import { OneByOne } from "../../../src/core/model/one-by-one.ts";
@@ -7,7 +8,10 @@ import type { AgentDisk } from "../held/disk.ts";
 import { readState } from "../held/read-state.ts";
 
 const FILE = "epoch.json";
-/** All starts that the coordinator has told of: one that starts from a backup learns from it which starts its data lacks. */
+/**
+ * Holds the coordinator's whole epoch chain. A coordinator that is restored from a backup reads it to find the epochs
+ * that its data lacks.
+ */
 const CHAIN_FILE = "epochs.json";
 
 export type Obedience = { readonly kind: "obeyed" } | { readonly kind: "forked"; readonly message: string };
@@ -30,18 +34,21 @@ export class EpochKeeper {
     return this.#newest;
   }
 
-  /** The starts of coordinators that this node knows, oldest first, up to the newest that it has obeyed. */
+  /** Returns the epochs that this node has seen, oldest first, ending with the newest accepted one. */
   async chain(): Promise<EpochChain> {
-    // earlier agents did not write it
+    // Older agent versions did not write this file.
     const known = (await readState(this.#disk, CHAIN_FILE).catch(() => undefined)) as EpochChain | undefined;
     const newest = this.#newest;
     if (newest === undefined) return [];
     return [...(known ?? []).filter((epoch) => !isSame(epoch, newest)), newest];
   }
 
-  /** Obeys the head of a chain if the newest pair obeyed is in it; durable when it resolves. */
+  /**
+   * Accepts the head of a chain if the chain contains the newest accepted epoch. The head is on disk when this
+   * resolves.
+   */
   obey(head: Epoch, chain: EpochChain): Promise<Obedience> {
-    // one after the other: each is judged by what the one before it made durable
+    // Calls are queued, so that each one is checked against the epoch that the previous one stored.
     return this.#turns.run(() => this.#obey(head, chain));
   }
 

@@ -1,18 +1,18 @@
-// Tells a coordinator that starts from a backup what this node has: see HeldReport. It is for the issuer only, since it contains the environment of
-// containers; the fresh challenge in the token makes it valid once.
+// Reports this node's state to a coordinator that is being restored from a backup. The report contains container
+// environments, so it requires a token from the cluster's issuer. The challenge in the token prevents a replay.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import type { HeldReport } from "../../../src/core/model/held-report.ts";
 import { HELD_PART_CHARS, type HeldPart } from "../../../src/core/protocol/frames.ts";
 import type { SessionShared } from "./shared.ts";
 
-/** Sections of the routes with private keys, or with answers for a certificate authority. */
+/** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */
 const SECRET_KINDS: ReadonlySet<string> = new Set(["certificate", "challenge"]);
 
 export class HeldText {
   readonly #shared: SessionShared;
   readonly #nonce: string;
-  /** One text for all parts. */
+  /** The serialised report. It is cached, so that all parts come from the same snapshot. */
   #text: string | undefined;
 
   constructor(shared: SessionShared, nonce: string) {
@@ -20,7 +20,10 @@ export class HeldText {
     this.#nonce = nonce;
   }
 
-  /** Rejects with `unauthenticated` or `forbidden` unless the issuer asks, and this node is meant. */
+  /**
+   * Returns the part of the report at `offset`. Rejects with `unauthenticated` or `forbidden` unless the token is from
+   * the issuer and for this node.
+   */
   async part(token: string, offset: number): Promise<HeldPart> {
     const { verifier, nodeId } = this.#shared;
     const claims = await verifier.verify(token);
@@ -39,7 +42,7 @@ async function reportOf(shared: SessionShared): Promise<HeldReport> {
   const { held, routes, epochs, lease } = shared;
   return {
     chain: await epochs.chain(),
-    // a connection to a machine without power looks open for long
+    // Check the lease too, because a connection to a machine that has lost power looks open for a long time.
     isDriven: shared.isConnected && lease.isHeld,
     tasks: [...held.tasks.values()],
     statuses: shared.statuses(),

@@ -1,6 +1,7 @@
-// What this node knows of the issuer for certain: its public keys and its time. The keys came over SSH at the join, later ones with an
-// authenticated opening; they are durable, so that a rotated key is known after a restart. The time is the last authenticated statement of it
-// plus this machine's own boot time since. The node's wall clock plays no part, so a clock that jumps loses no node.
+// Tracks the public keys and the clock of the token issuer (the coordinator). The join installs the first keys over
+// SSH, and an authenticated opening can replace them. They are stored on disk, so that a key rotation survives a
+// restart. The issuer's time is the last authenticated timestamp plus the boot time elapsed since, so a jump of the
+// node's wall clock cannot disconnect the node.
 
 import { OneByOne } from "../../../src/core/model/one-by-one.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -23,7 +24,7 @@ export class IssuerKeys {
     this.#keys = keys;
   }
 
-  /** `joined`: what the last join installed; it counts until an opening since then brought others. */
+  /** `joined` holds the keys that the last join installed. They apply until a later opening replaces them. */
   static async load(disk: AgentDisk, joined: readonly string[]): Promise<IssuerKeys> {
     const stored = (await readState(disk, FILE)) as Stored | undefined;
     return new IssuerKeys(disk, joined, stored !== undefined && isSame(stored.joined, joined) ? stored.keys : joined);
@@ -33,7 +34,7 @@ export class IssuerKeys {
     return this.#keys;
   }
 
-  /** Key ids (kid) of those, for a coordinator that has several to choose from. */
+  /** The IDs (kid) of the trusted keys, so that a coordinator with several keys can choose one. */
   get ids(): readonly string[] {
     return this.#keys.flatMap((text) => {
       const { kid } = JSON.parse(text) as { readonly kid?: unknown };
@@ -41,9 +42,9 @@ export class IssuerKeys {
     });
   }
 
-  /** Trusts exactly these from now on; an empty list changes nothing. */
+  /** Replaces the trusted keys. An empty list is ignored. */
   replace(keys: readonly string[]): Promise<void> {
-    // two openings may bring keys at once: the later one's stay
+    // Calls are queued, so that the later of two concurrent openings wins.
     return this.#turns.run(() => this.#replace(keys));
   }
 
@@ -67,12 +68,15 @@ export class IssuerTime {
     this.#clock = clock;
   }
 
-  /** An authenticated statement: a grant's, or the issue time of a token that is bound to a fresh challenge. */
+  /**
+   * Records an authenticated timestamp: from a lease renewal, or the issue time of a token that is bound to a fresh
+   * challenge.
+   */
   learn(issuerMs: number): void {
     this.#known = { issuerMs, bootMs: this.#clock.bootMs() };
   }
 
-  /** Milliseconds since 1970; undefined before the first statement. */
+  /** Returns the issuer's time in milliseconds since 1970, or undefined before the first timestamp. */
   nowMs(): number | undefined {
     if (this.#known === undefined) return undefined;
     return this.#known.issuerMs + this.#clock.bootMs() - this.#known.bootMs;

@@ -1,6 +1,6 @@
-// The agent's side of its lease. It ends at the boot time at which a heartbeat was SENT plus the lease's length, for the highest heartbeat that was
-// GRANTED (Gray and Cheriton, 1989). Hearing anything else renews nothing. A copy is on tmpfs: it is gone after a reboot, as it must be, and
-// after a restart of the agent only the rest counts.
+// Tracks the agent's side of the node's lease. The lease expires one lease length after the newest granted heartbeat
+// was SENT, measured in boot time (Gray and Cheriton, 1989). No other frame renews it. It is stored on tmpfs, so its
+// remaining time survives an agent restart but not a reboot.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { comparePositions, type WorkPosition } from "../../../src/core/model/work.ts";
@@ -9,7 +9,10 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../held/disk.ts";
 
 const FILE = "lease.json";
-/** What a fence reads too: it must end what runs by a lease when the agent does not. */
+/**
+ * The format of the lease file. A fence also reads it, because it must stop tasks with an expired lease if the agent
+ * does not.
+ */
 type Stored = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
 
 export class LeaseKeeper {
@@ -18,7 +21,7 @@ export class LeaseKeeper {
   readonly #log: Log;
   #lease: AgentLease;
   #isWriting = false;
-  /** Tasks with a lease of their own may go on, or begin. */
+  /** Called when task leases are renewed, so that these tasks can continue or start. */
   onConfirmed: () => void = () => {};
 
   private constructor(disk: AgentDisk, clock: Clock, log: Log, lease: AgentLease) {
@@ -34,12 +37,12 @@ export class LeaseKeeper {
     return new LeaseKeeper(disk, clock, log, startLease(endsBootMs, confirmedBootMs));
   }
 
-  /** Boot-time milliseconds. */
+  /** When the node's lease expires, in boot-time milliseconds. */
   get endsBootMs(): number {
     return this.#lease.endsBootMs;
   }
 
-  /** What is left, in milliseconds, of a task's own lease of this length; 0 or less when it is over. */
+  /** Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, it has expired. */
   leftOf(leaseMs: number): number {
     return this.#lease.confirmedBootMs + leaseMs - this.#clock.bootMs();
   }
@@ -52,19 +55,22 @@ export class LeaseKeeper {
     this.#lease = beginSession(this.#lease);
   }
 
-  /** The number of a heartbeat that is sent now. */
+  /** Records that a heartbeat is being sent, and returns its sequence number. */
   heartbeat(): number {
     const { lease, seq } = sendHeartbeat(this.#lease, this.#clock.bootMs());
     this.#lease = lease;
     return seq;
   }
 
-  /** `work`: what the grant is for; `held`: what this node has. */
+  /**
+   * Applies a lease renewal. `requiredVersion` is the assignments version that it was granted for, and `storedVersion`
+   * is the version that this node has.
+   */
   granted(seq: number, leaseMs: number, work?: WorkPosition, held?: WorkPosition): void {
     this.#become(confirmLease(takeGrant(this.#lease, seq, leaseMs, work), held));
   }
 
-  /** The node has taken work over: grants that were for it count. */
+  /** Call this when new assignments are stored. Renewals that were waiting for this version now take effect. */
   holds(held: WorkPosition | undefined): void {
     this.#become(confirmLease(this.#lease, held));
   }
@@ -92,43 +98,46 @@ export class LeaseKeeper {
   }
 }
 
-/** Nothing was confirmed in this boot: nothing is said, which JSON has a way for. */
+/** Omits `confirmedBootMs` if nothing was confirmed in this boot, because JSON cannot represent -Infinity. */
 function stored({ endsBootMs, confirmedBootMs }: AgentLease): Stored {
   return { endsBootMs, ...(Number.isFinite(confirmedBootMs) ? { confirmedBootMs } : {}) };
 }
 
-/** Heartbeats whose sending time is remembered: a grant that comes later than this many heartbeats is worth nothing anyway. */
+/** The number of heartbeats whose send time is kept. A renewal for an older heartbeat would already have expired. */
 export const REMEMBERED_HEARTBEATS = 64;
 
 export type AgentLease = {
-  /** Boot-time milliseconds; 0 when none was ever granted in this boot. */
+  /** The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. */
   readonly endsBootMs: number;
   readonly grantedSeq: number;
-  /** Boot-time of sending by heartbeat number: heartbeats of the present session only. */
+  /** The send time (boot time) of each heartbeat of the current session, by sequence number. */
   readonly sent: ReadonlyMap<number, number>;
   readonly nextSeq: number;
   /**
-   * When the newest heartbeat was sent that a coordinator granted for work which this node holds: tasks with a lease of their own count from
-   * here. Boot-time milliseconds; -Infinity when there was none in this boot.
+   * The send time of the newest heartbeat that was granted for assignments that this node has stored. Task leases are
+   * measured from it. In boot-time milliseconds, and -Infinity if there was none in this boot.
    */
   readonly confirmedBootMs: number;
-  /** Granted heartbeats, oldest first, with the work that each is for, which this node does not hold yet. */
+  /** Granted heartbeats whose assignments version has not arrived yet, oldest first. */
   readonly unconfirmed: readonly Confirmation[];
 };
 
 type Confirmation = { readonly sentMs: number; readonly work: WorkPosition };
 
-/** A lease as it is after a start: only what is left of an earlier one of the same boot. */
+/** Returns the lease state at agent startup. It keeps only the remaining time of a lease from the same boot. */
 export function startLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
   return { endsBootMs, grantedSeq: 0, sent: new Map(), nextSeq: 1, confirmedBootMs, unconfirmed: [] };
 }
 
-/** A new session: heartbeats of the one before can no longer be granted; what was granted stays. */
+/**
+ * Starts a new session. Heartbeats of the previous session can no longer be granted, but time that was already granted
+ * remains.
+ */
 export function beginSession(lease: AgentLease): AgentLease {
   return { ...lease, grantedSeq: lease.nextSeq - 1, sent: new Map(), unconfirmed: [] };
 }
 
-/** Notes a heartbeat that is about to be sent, and gives its number. */
+/** Records a heartbeat that is about to be sent, and returns its sequence number. */
 export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lease: AgentLease; readonly seq: number } {
   const seq = lease.nextSeq;
   const sent = new Map(lease.sent);
@@ -137,7 +146,9 @@ export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lea
   return { lease: { ...lease, sent, nextSeq: seq + 1 }, seq };
 }
 
-/** A grant came in. One for a heartbeat that was never sent, or older than one already granted, changes nothing. */
+/**
+ * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last granted one.
+ */
 export function takeGrant(lease: AgentLease, seq: number, leaseMs: number, work?: WorkPosition): AgentLease {
   const sentMs = lease.sent.get(seq);
   if (sentMs === undefined || seq <= lease.grantedSeq) return lease;
@@ -146,7 +157,10 @@ export function takeGrant(lease: AgentLease, seq: number, leaseMs: number, work?
   return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };
 }
 
-/** The node holds this work now: grants that are for it, or for what came before, count for tasks with a lease of their own. */
+/**
+ * Confirms the renewals that were granted for the stored assignments version or an earlier one. Only confirmed renewals
+ * extend task leases.
+ */
 export function confirmLease(lease: AgentLease, held: WorkPosition | undefined): AgentLease {
   const isHeld = ({ work }: Confirmation): boolean => held !== undefined && comparePositions(work, held) <= 0;
   const confirmed = lease.unconfirmed.filter(isHeld).map(({ sentMs }) => sentMs);
@@ -155,7 +169,7 @@ export function confirmLease(lease: AgentLease, held: WorkPosition | undefined):
   return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmed) };
 }
 
-/** Whether the node's lease is current. Ask again after every wait that precedes an effect. */
+/** Returns whether the node's lease is valid. Check it again after every await that precedes a side effect. */
 export function isLeaseHeld(lease: AgentLease, bootMs: number): boolean {
   return bootMs < lease.endsBootMs;
 }

@@ -1,5 +1,5 @@
-// What a session of the agent is given: its control stream, and what all sessions share. AgentCore and a unix socket's adapter provide them; the
-// simulator can, too.
+// Defines the interfaces between an agent session and its surroundings: the control stream, and the state that all
+// sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { AgentFrame, CoordinatorFrame, Refuse, Welcome } from "../../../src/core/protocol/frames.ts";
@@ -12,13 +12,16 @@ import type { EpochKeeper } from "./epoch-keeper.ts";
 import type { IssuerKeys, IssuerTime } from "./issuer.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 
-/** What the agent says through a session. */
+/** The methods with which the agent uses an open session. */
 export interface OpenSession {
-  /** Tells of changed tasks, and of tasks that are gone. */
+  /** Reports changed and removed tasks. */
   observe(statuses: readonly TaskStatus[], gone: readonly string[]): void;
-  /** Sends a frame of facts. */
+  /** Sends a report frame to the coordinator. */
   tell(frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>): void;
-  /** The contents of a config that the work mounts. Rejects with DavitError `not_found` or `unavailable`. */
+  /**
+   * Fetches the contents of a config that an assigned task mounts. Rejects with a DavitError: `not_found` or
+   * `unavailable`.
+   */
   fetchConfig(config: string): Promise<Uint8Array>;
   refuse(code: Refuse["code"], message: string): void;
   close(reason: string): void;
@@ -36,29 +39,29 @@ export interface SessionShared {
   readonly routes: HeldRoutes;
   readonly issuerTime: IssuerTime;
   readonly issuerKeys: IssuerKeys;
-  /** The host shuts down. */
+  /** True while the host is shutting down. */
   readonly isLeaving: boolean;
-  /** A session is open. */
+  /** True while a session is open. */
   readonly isConnected: boolean;
-  /** Names of the copies of the coordinator's state on this node. */
+  /** Returns the names of the coordinator's state backups on this node. */
   stateCopies(): Promise<readonly string[]>;
   newNonce(): string;
-  /** The agent's own token that answers a coordinator's challenge. */
+  /** Returns the agent's token in response to a coordinator's challenge. */
   signChallenge(challenge: string): Promise<string>;
   nodeFacts(): Promise<Welcome["node"]>;
   statuses(): readonly TaskStatus[];
-  /** Tasks whose work says remove, and of which nothing is left. */
+  /** Returns the tasks with the desired state `remove` that are completely removed. */
   goneTasks(): readonly string[];
-  /** The session is open: it is the only one from now on. */
+  /** Called when a session has opened. It replaces any previous session. */
   opened(session: OpenSession): void;
   ended(session: OpenSession, reason: string): void;
-  /** Work was made durable; these sections changed. */
+  /** Called when new assignments are on disk, with the keys of the changed sections. */
   workReceived(changed: readonly string[]): void;
-  /** Routes were made durable. */
+  /** Called when new routes are on disk. */
   routesReceived(): void;
-  /** So many tasks are on their way to other nodes, while the host waits to shut down. */
+  /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   moving(tasks: number): void;
-  /** Sends received and applied positions, if there are any. */
+  /** Sends the received and applied versions, if there are any. */
   sendProgress(): void;
 }
 
@@ -66,7 +69,7 @@ export interface AgentStream {
   send(frame: AgentFrame): void;
   /** Called for each frame, in order. */
   onFrame(receive: (frame: CoordinatorFrame) => void): void;
-  /** Called once, with why. */
+  /** The listener is called once, with the reason. */
   onClose(closed: (reason: string) => void): void;
   close(reason: string): void;
 }

@@ -1,5 +1,5 @@
-// Keeps the agent useful while the container engine does not answer: has the tasks checked without the engine, and provides the node's
-// engine condition for the coordinator.
+// Handles a Docker outage: triggers regular task checks that do not need Docker, and provides the node's `engine`
+// condition for the coordinator.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
@@ -8,13 +8,13 @@ import { EngineError } from "../../../src/ports/container-engine.ts";
 
 /** Each check reads one small file for every process of the host. */
 const CHECK_EVERY_MS = 1_000;
-/** A broken connection that is back within this time is not reported. */
+/** An outage that ends within this time is not reported. */
 const REPORT_AFTER_MS = 2_000;
 
 type EngineOutageContext = {
   readonly clock: Clock;
   readonly checkTasks: () => void;
-  /** `facts` has changed. */
+  /** Called when `facts` has changed. */
   readonly onChange: () => void;
 };
 
@@ -23,7 +23,7 @@ type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions"
 export class EngineOutage {
   readonly #context: EngineOutageContext;
   #facts: ConditionFacts = { uncheckedConditions: ["engine"] };
-  /** `sinceMs` is boot time. Undefined while the engine answers. */
+  /** Undefined while Docker responds. `sinceMs` is in boot time. */
   #outage: { readonly sinceMs: number; readonly reason: string } | undefined;
   #timer: Timer | undefined;
 
@@ -35,13 +35,13 @@ export class EngineOutage {
     return this.#facts;
   }
 
-  /** Call it after each failed attempt to reach the engine. */
+  /** Call this after each failed attempt to reach Docker. */
   failed(error: unknown): void {
     this.#outage = { sinceMs: this.#outage?.sinceMs ?? this.#context.clock.bootMs(), reason: reasonFor(error) };
     this.#timer ??= this.#checkLater();
   }
 
-  /** The engine answers. */
+  /** Call this when Docker responds again. */
   end(): void {
     this.stop();
     this.#report({});
@@ -62,7 +62,7 @@ export class EngineOutage {
     const { sinceMs, reason } = this.#outage;
     this.#timer = this.#checkLater();
     this.#context.checkTasks();
-    // timers may fire a moment early
+    // Half an interval is subtracted, because timers can fire slightly early.
     const isLasting = this.#context.clock.bootMs() - sinceMs > REPORT_AFTER_MS - CHECK_EVERY_MS / 2;
     if (isLasting) this.#report({ conditions: { engine: { reason } } });
   }

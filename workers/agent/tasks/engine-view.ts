@@ -1,12 +1,16 @@
-// What the agent believes the engine has: this cluster's containers, and looked-up facts on images, volumes and the bridge. Fed by
-// the results of its own operations, by events, and by a full list at each (re)connection and from time to time: events may be lost.
+// Caches Docker's state: this cluster's containers, and inspection results for images, volumes and the bridge. It is
+// updated by operation results and by events. Events can be lost, so all containers are also listed on each connection
+// and at regular intervals.
 
 import type { ContainerEngine, EngineContainer, EngineEvent } from "../../../src/ports/container-engine.ts";
 import type { BridgeFact, ConfigFact, ImageFact, SeenContainer, VolumeFact } from "../plan/types.ts";
 
-/** Inspections at once in a full look. */
+/** The number of concurrent inspections during a full refresh. */
 const PARALLEL_LOOKS = 8;
-/** Events after which a container must be looked at again. Exec events, which every command probe makes, are not among them. */
+/**
+ * The events after which a container must be inspected again. Exec events, which every command probe causes, are
+ * excluded.
+ */
 const TELLING = /^(die|start|pause|unpause|health_status)/;
 
 export class EngineView {
@@ -14,7 +18,7 @@ export class EngineView {
   readonly #label: string;
   readonly #containers = new Map<string, SeenContainer>();
   readonly images = new Map<string, ImageFact>();
-  /** Ids of images that containers of ours were made of. The image collector empties it. */
+  /** The IDs of the images that this cluster's containers have used. The image collector clears the set. */
   readonly imageIds = new Set<string>();
   readonly volumes = new Map<string, VolumeFact>();
   /** Configs that could not be fetched. */
@@ -46,25 +50,30 @@ export class EngineView {
     this.#containers.delete(id);
   }
 
-  /** Facts that may have changed while nobody was looking. */
+  /** Clears the cached facts that may have changed while Docker was unreachable. */
   forgetFacts(): void {
     this.images.clear();
     this.volumes.clear();
     this.bridge = undefined;
   }
 
-  /** A full look. What ended since the last one ended unseen. */
+  /**
+   * Lists all containers and inspects those whose state has changed. Exits that are found here are marked as
+   * unobserved.
+   */
   async refresh(): Promise<void> {
     const before = new Set(this.#containers.keys());
     const listed = await this.#engine.listContainers(this.#label);
     const changed = listed.filter((container) => this.#containers.get(container.id)?.state !== container.state);
     await inParallel(changed, (container) => this.look(container.id, true));
     const there = new Set(listed.map((container) => container.id));
-    // one made during the look is in neither list
+    // A container that was created during the refresh is in neither set, so it is kept.
     for (const id of before) if (!there.has(id)) this.#containers.delete(id);
   }
 
-  /** Looks at one container. `unseen`: nobody told; if it has ended, it did so while nobody watched. */
+  /**
+   * Inspects one container. `unseen` means that no event or operation triggered this, so a new exit was not observed.
+   */
   async look(id: string, unseen = false): Promise<void> {
     const container = await this.#engine.inspectContainer(id);
     if (container === undefined) return void this.#containers.delete(id);
@@ -80,7 +89,7 @@ export class EngineView {
     this.#containers.set(id, { ...container, ...examined, ...endedUnseen, ...signal });
   }
 
-  /** Takes in what an event itself says, before anybody looks; true if that may change something. */
+  /** Marks a container as dead on its `die` event, before it is inspected. Returns whether the cache changed. */
   hear(event: EngineEvent): boolean {
     const known =
       event.kind === "container" && event.action === "die" ? this.#containers.get(event.containerId) : undefined;
@@ -89,12 +98,12 @@ export class EngineView {
     return true;
   }
 
-  /** Takes an event in; resolves to whether anything may have changed. */
+  /** Applies an event, inspecting the container if needed. Resolves to whether the cache may have changed. */
   async receive(event: EngineEvent): Promise<boolean> {
     if (event.kind !== "container") return false;
     if (event.action === "destroy") return this.#containers.delete(event.containerId);
     const known = this.#containers.get(event.containerId);
-    // it tells why a container ends, and changes nothing yet
+    // A signal does not change the state, but can later explain why the container exited.
     if (known !== undefined && event.signal !== undefined) this.put({ ...known, signal: event.signal });
     if (!TELLING.test(event.action)) return false;
     await this.look(event.containerId);

@@ -1,5 +1,5 @@
-// Keeps the view true: connects to the engine's events, takes a full look each time (events may be lost meanwhile), and lets the
-// reconciler work only while the engine answers.
+// Keeps the cached Docker state (EngineView) up to date. It subscribes to Docker's events and does a full refresh on
+// each connection, because events may have been missed. It pauses the reconciler while Docker does not respond.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -8,21 +8,24 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { EngineView } from "./engine-view.ts";
 
 const FIRST_RETRY_MS = 100;
-/** An engine takes a second or two to restart. */
+/** Docker takes a second or two to restart. */
 const LAST_RETRY_MS = 1_000;
-/** A full look although nothing was heard: an event may have been lost. */
+/** The interval between full refreshes, which catch lost events. */
 const RELOOK_MS = 60_000;
-/** An engine that hangs keeps its event stream open, so only a ping shows it. With the ping's timeout that takes at most 6 s. */
+/**
+ * A hung Docker keeps its event stream open, so only a ping detects it. Including the ping's timeout, that takes at
+ * most 6 s.
+ */
 const PING_EVERY_MS = 2_000;
 
-/** What works with the engine while it answers. */
+/** A component that may run only while Docker responds. */
 export interface EngineWorker {
-  /** The engine answers and was looked at in full. */
+  /** Called when Docker responds and a full refresh has completed. */
   resume(): void;
   pause(): void;
-  /** An attempt to reach the engine failed. */
+  /** Called when an attempt to reach Docker has failed. */
   failed(error: unknown): void;
-  /** Something changed there. */
+  /** Called when Docker's state has changed. */
   wake(): void;
 }
 
@@ -44,17 +47,17 @@ export class EngineWatch {
     this.#log = log;
   }
 
-  /** Why the engine cannot be worked with; undefined while it can. */
+  /** The reason why Docker is unavailable, or undefined while it is available. */
   get trouble(): string | undefined {
     return this.#trouble;
   }
 
-  /** An operation found the engine gone: connect anew. */
+  /** Reconnects, because an operation found Docker unreachable. */
   lost(reason: string): void {
     this.#connection.abort(new Error(reason));
   }
 
-  /** Resolves once `signal` aborts. */
+  /** Runs until `signal` aborts. */
   async run(signal: AbortSignal): Promise<void> {
     let retryMs = FIRST_RETRY_MS;
     while (!signal.aborted) {
@@ -75,7 +78,7 @@ export class EngineWatch {
       await this.#clock.sleep(retryMs);
       retryMs = Math.min(retryMs * 2, LAST_RETRY_MS);
     }
-    // nothing is begun that nobody would see the end of
+    // Start no more operations, because their results would not be observed.
     this.#reconciler.pause();
   }
 
@@ -103,7 +106,7 @@ export class EngineWatch {
     });
   }
 
-  /** Looks run one after the other, in the order of the events. A failed one means a new connection. */
+  /** Runs updates one at a time, in event order. A failed update causes a reconnect. */
   #enqueue(connection: AbortController, look: () => Promise<void>): Promise<void> {
     this.#looks = this.#looks.then(async () => {
       if (connection.signal.aborted) return;

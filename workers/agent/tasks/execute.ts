@@ -1,5 +1,5 @@
-// Runs one operation against the engine and gives back what became of it, as data. No choices here: what to do was decided by the
-// plan, what it means is decided in outcome.ts.
+// Executes one planned operation against Docker and returns its outcome. The planner chooses the operations, and
+// plan/outcome.ts interprets the outcomes.
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -31,23 +31,23 @@ export type ExecuteContext = {
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   readonly wiring: Wiring;
-  /** Resolves when the engine has an image that the cluster stores. Absent: the engine pulls it like any other. */
+  /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
-  /** Contents of a config, from the coordinator. Rejects with DavitError. */
+  /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
   readonly connections: ConnectionCounter | undefined;
-  /** Has the secrets of a task's container in memory, though the host was started again since the container was made. */
+  /** Recreates a task's secret files on tmpfs, in case the host has rebooted since its container was created. */
   readonly restoreSecrets: (taskId: TaskId) => Promise<void>;
-  /** Whether a task may be started at this moment: asked after whatever was waited for. */
+  /** Returns whether a task may still be started. Check it again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
-  /** Makes what is remembered durable: before a container is made or its traces go. */
+  /** Writes the run records to disk. Called before a container is created, resized or removed. */
   readonly flush: () => Promise<void>;
   readonly onProgress: (operation: Operation, text: string) => void;
-  /** Something went wrong that changes nothing. */
+  /** Logs a failure that does not affect the outcome. */
   readonly note: (text: string) => void;
 };
 
-/** Never rejects. The view shows the result before the outcome is given. */
+/** Never rejects. The view's containers are updated before the outcome is returned. */
 export async function execute(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   try {
     return await run(context, operation);
@@ -157,7 +157,8 @@ async function runOnContainer(
     case "start":
       if (operation.isRepeat) {
         await view.look(operation.containerId);
-        // to start one that has run and ended would run it once more; and meanwhile it may have to go
+        // Starting a container that has already exited would run it a second time. The task may also have been told to
+        // stop in the meantime.
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
           return { ok: true };
       }
@@ -202,7 +203,7 @@ async function fetchConfig(context: ExecuteContext, operation: Of<"fetchConfig">
   return { ok: true };
 }
 
-/** Files on this host by the place where the container sees them. */
+/** Prepares the files that the container mounts. Returns their host paths, keyed by the path in the container. */
 async function placeFiles(
   { configs, secrets, wiring }: ExecuteContext,
   request: ContainerRequest,
@@ -215,7 +216,7 @@ async function placeFiles(
   return paths;
 }
 
-/** Only the engine sees the request with these values: nothing else keeps it. */
+/** Adds secret values as environment variables. The returned request is sent only to Docker and is not stored. */
 async function withSecretVariables({ secrets }: ExecuteContext, request: ContainerRequest): Promise<ContainerRequest> {
   const { task } = request;
   const { secretEnv = [] } = task.container;
@@ -225,7 +226,7 @@ async function withSecretVariables({ secrets }: ExecuteContext, request: Contain
   return { ...request, task: { ...task, container: { ...task.container, env } } };
 }
 
-/** A container that ended under its hooks ended by itself: that is what counts. */
+/** If the container exits while its hooks run, the exit is reported instead of the hook failure. */
 async function postStart({ engine, clock, view }: ExecuteContext, operation: Of<"postStart">): Promise<Outcome> {
   const { containerId } = operation;
   try {
@@ -238,7 +239,10 @@ async function postStart({ engine, clock, view }: ExecuteContext, operation: Of<
   }
 }
 
-/** An engine that does not get a container down within grace and margin is told to kill it. */
+/**
+ * Runs the pre_stop hooks and stops the container. Kills it if Docker has not stopped it within the grace period plus a
+ * margin.
+ */
 async function stop(context: ExecuteContext, operation: Of<"stop">): Promise<void> {
   const { engine, clock, note } = context;
   const { containerId, hooks, graceMs } = operation;

@@ -1,5 +1,5 @@
-// Hooks: commands that a service has run in its container once it has started, and before it is stopped. After a start the first failure
-// ends the attempt; before a stop a failure is noted and the stop goes on.
+// Runs a service's post_start and pre_stop hooks in its container. A failed post_start hook ends the attempt. A failed
+// pre_stop hook is logged, and the stop continues.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Hook } from "../../../src/core/model/service-spec.ts";
@@ -7,12 +7,15 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError } from "../../../src/ports/container-engine.ts";
 import { describeEnd, runCommand } from "../engine/run-command.ts";
 
-/** For each hook after the start: one that prepares data may take its time, one that hangs must not hold the task for ever. */
+/**
+ * The timeout for each post_start hook. It leaves time to prepare data, but keeps a hung hook from blocking the task
+ * forever.
+ */
 export const POST_START_TIMEOUT_MS = 60_000;
-/** What a stop keeps of its grace for the container's own shutdown. */
+/** The part of the grace period that is reserved for the container's own shutdown. */
 const STOP_SHARE_MS = 1_000;
 
-/** Runs hooks one after the other. Rejects with EngineError `failed` that says which one failed and how. */
+/** Runs the hooks in order. Rejects with an EngineError `failed` that names the failed hook and its error. */
 export async function runPostStart(
   engine: ContainerEngine,
   clock: Clock,
@@ -29,7 +32,9 @@ export async function runPostStart(
   }
 }
 
-/** Runs hooks before a stop, for as long as the grace allows. Gives what is left of the grace for the stop itself, in ms. */
+/**
+ * Runs the pre_stop hooks within the grace period. Returns the remaining grace period for the stop, in milliseconds.
+ */
 export async function runPreStop(
   engine: ContainerEngine,
   clock: Clock,

@@ -1,6 +1,6 @@
-// Takes away images that davit used here and that nothing needs any more: after some days, or sooner when the disk fills up. Images of
-// the present work are never touched, nor are those that davit never used: they are somebody else's. An image whose tag moved on to a newer
-// one has no name any more: it is known by its id.
+// Removes images that davit has used on this node and no longer needs: after a week, or sooner if the disk is nearly
+// full. Images of current tasks, and images that davit has never used, are kept. Images are also tracked by ID, because
+// an image loses its name when its tag moves to a newer one.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -15,15 +15,15 @@ import { diskBytes } from "../host/proc.ts";
 const FILE = "images.json";
 const ID_PREFIX = "sha256:";
 const ROUND_MS = 3_600_000;
-/** Long enough to roll back to without a pull. */
+/** Long enough that a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
-/** Above this share of the disk unused images go at once, the longest unused first. */
+/** Above this disk usage, unused images are removed regardless of their age, least recently used first. */
 export const FULL_FRACTION = 0.85;
 
-/** Image reference, or id ("sha256:…") → when it was last in this node's work, wall clock. */
+/** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
 export type ImageUse = Readonly<Record<string, number>>;
 
-/** References and ids to remove, the longest unused first. Pure. */
+/** Returns the references and IDs to remove, least recently used first. */
 export function planCollection(
   used: ImageUse,
   needed: ReadonlySet<string>,
@@ -71,7 +71,7 @@ export class ImageCollector {
     this.#loop.stop();
   }
 
-  /** One round: note what is in use, remove what has not been for long. */
+  /** Records which images are in use, and removes those that have been unused for too long. */
   async collect(): Promise<void> {
     const { engine, disk, clock, log, core, diskOf } = this.#context;
     const nowMs = clock.nowMs();
@@ -100,7 +100,10 @@ export class ImageCollector {
   }
 }
 
-/** An image that has a tag goes by it, or is somebody else's too: to remove it by its id would take the tag away. */
+/**
+ * A tagged image is not removed by ID, because that would also remove its tag. It is collected by its reference, or is
+ * used outside davit.
+ */
 async function hasName(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;
 }

@@ -1,21 +1,27 @@
-// Whether a container listens on the ports that others call, which stands in for a health check where there is none. What the kernel says of its
-// sockets is enough: no connection is opened, which a program might count or log.
+// Checks whether a container listens on its published or routed ports, for tasks without a health check. It reads the
+// kernel's socket table instead of connecting, because the program might count or log a connection.
 
 import { isLoopback, type Listening, listeningIn } from "../host/listening.ts";
 import { awaitedOf, portsInWords } from "../plan/health.ts";
 import type { ListenProbe } from "../plan/types.ts";
 import type { ProbeResult } from "./prober.ts";
 
-/** Some programs listen on fewer ports than are published, and many images declare ports for one of several programs. */
+/**
+ * How long to wait if only some ports listen, or if the ports are only declared. Some programs use fewer ports than are
+ * published, and many images declare ports for several programs.
+ */
 const PARTLY_MS = 10_000;
-/** A program that nobody can reach is started in vain: it has time to say so, and its user to see why. */
+/**
+ * How long to wait if none of the published ports is reachable. Such a task is useless, so the longer wait gives the
+ * user time to see the reason.
+ */
 const NOWHERE_MS = 60_000;
 
 export function probeListening(probe: ListenProbe): ProbeResult {
   return judgeListening(probe, listeningIn(probe.pid));
 }
 
-/** What the sockets of a container's network say of it. Pure. */
+/** Evaluates the listening sockets of a container against the awaited ports. */
 export function judgeListening(probe: ListenProbe, sockets: readonly Listening[]): ProbeResult {
   const awaited = awaitedOf(probe);
   const reachable = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
@@ -26,7 +32,7 @@ export function judgeListening(probe: ListenProbe, sockets: readonly Listening[]
   return { ok: false, answer: tellWhy(missing, sockets), excusedMs: NOWHERE_MS };
 }
 
-/** Others come to the container's own IPv4 address. */
+/** Clients connect to the container's own IPv4 address. */
 function isReachable(address: string): boolean {
   return address === "any" || (address.includes(".") && !isLoopback(address));
 }

@@ -1,35 +1,36 @@
-// When to probe which container, and what the answers add up to. Times come from the Clock port, answers from the ProbeRunner port.
-//
-// A fresh container is also looked at early, soon after its start and then at growing distances up to its interval: an early success
-// counts, an early failure does not. So a service that is up in 100 ms is known to be, whatever its interval.
-// Commands come from `healthcheck`, whose authors reckon with Docker's pace: one failure in each interval. A database that is being set up must not
-// be stopped earlier.
-// A task that only has to listen is looked at until that is decided, and then no more.
+// Schedules the health probes of containers and derives a verdict from their results. A new container is also probed
+// early, at growing intervals, so that a service that is up in 100 ms is ready then, whatever its interval. An early
+// success counts, but an early failure does not. Command probes count at most one failure per interval, as in Docker,
+// so that a database that is still initialising is not stopped sooner. A listen probe ends once it has a verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { AgentCheck, ProbeTarget, Verdict } from "../plan/types.ts";
 
 /**
- * The first look at a fresh container, and the next ones after this part of its age: who asks over the network, which costs nearly nothing, finds
- * it at most a quarter late. A command costs a process in it.
+ * The schedule of early probes: the first after `firstMs`, and each next one after a share of the container's age.
+ * Network probes are cheap, so they repeat after 25% of the age. Command probes start a process, so they repeat less
+ * often.
  */
 const EARLY = {
   network: { firstMs: 10, share: 0.25 },
   process: { firstMs: 50, share: 1 },
 } as const;
-/** What is kept of a probe's answer. */
+/** The maximum length of the probe output that is kept. */
 export const MAX_ANSWER_CHARS = 4 * 1024;
 
-/** `excusedMs`: such a failure counts only from this age of the container on; absent: from the end of its start period. */
+/**
+ * `excusedMs` is the container age before which this failure is ignored. It defaults to the health check's start
+ * period.
+ */
 export type ProbeResult = {
   readonly ok: boolean;
   readonly answer: string;
   readonly excusedMs?: number;
-  /** The check could not run because the engine does not answer. That says nothing about the task. */
+  /** The probe could not run because Docker does not respond. The result is ignored. */
   readonly isSkipped?: true;
 };
 
-/** Asks once. Never rejects; `answer` says what came back, or why nothing did. */
+/** Runs one probe and never rejects. The result's `answer` holds the response or the error. */
 export interface ProbeRunner {
   probe(target: ProbeTarget): Promise<ProbeResult>;
 }
@@ -57,12 +58,12 @@ export class Prober {
     this.#onVerdict = onVerdict;
   }
 
-  /** By container id; a container without an entry has no verdict yet. */
+  /** The verdicts by container ID. A container without an entry has no verdict yet. */
   get verdicts(): ReadonlyMap<string, Verdict> {
     return this.#verdicts;
   }
 
-  /** Probes exactly these from now on. */
+  /** Starts probing these targets and stops probing all others. */
   sync(targets: readonly ProbeTarget[]): void {
     const wanted = new Map(targets.map((target) => [target.containerId, target]));
     for (const [id, watch] of this.#watches) {
@@ -91,7 +92,7 @@ export class Prober {
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
     const result = await this.#runner.probe(watch.target);
-    // it may have been stopped, or replaced by a watch of the same id, in the meantime
+    // The watch may have been stopped or replaced while the probe ran.
     if (this.#watches.get(id) !== watch) return;
     const before = this.#verdicts.get(id)?.healthy;
     this.#count(watch, result);
@@ -149,14 +150,14 @@ function isNetwork({ probe }: AgentCheck): boolean {
   return "port" in probe || probe.kind === "listen";
 }
 
-/** A container that somebody restarted has to listen anew. */
+/** A container that was restarted outside davit has a new process, so its listen probe must start over. */
 function isSameProcess({ health: { probe: before } }: ProbeTarget, now: ProbeTarget | undefined): boolean {
   if (now === undefined) return false;
   const { probe } = now.health;
   return before.kind !== "listen" || probe.kind !== "listen" || probe.pid === before.pid;
 }
 
-/** Distance between probes until the first success. */
+/** Returns the interval between probes until the first success. */
 function startDistanceMs(health: AgentCheck): number {
   return Math.min(health.startIntervalMs > 0 ? health.startIntervalMs : health.intervalMs, health.intervalMs);
 }

@@ -1,4 +1,5 @@
-// One probe: an HTTP or gRPC request or a TCP connection to the task's own address, or a command in its container.
+// Runs one health probe: an HTTP request, gRPC request or TCP connection to the task's address, a command in its
+// container, or a check of its listening sockets.
 
 import { connect, type IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
@@ -11,7 +12,7 @@ import type { AgentCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
 import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 
-/** Runs probes from this node. */
+/** Creates the runner that executes probes from this node. */
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {
   return {
     async probe(target) {
@@ -21,7 +22,7 @@ export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeR
       }));
       const { kind } = target.health.probe;
       if (result.ok || (kind !== "command" && kind !== "shell")) return result;
-      // commands run through the engine, so the failure may be the engine's
+      // Commands run through Docker, so check whether Docker caused the failure.
       return engine.ping().then(
         () => result,
         () => ({ ...result, isSkipped: true }),
@@ -32,7 +33,7 @@ export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeR
 
 type Asking = { readonly target: ProbeTarget; readonly engine: ContainerEngine; readonly clock: Clock };
 
-/** How the agent runs a kind of check, and how failures name it. */
+/** Runs one kind of probe, and describes it for failure messages. */
 type Runner<Probe> = {
   readonly describe: (probe: Probe) => string;
   readonly run: (asking: Asking, probe: Probe) => Promise<ProbeResult>;
@@ -130,16 +131,19 @@ async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult>
   }
 }
 
-/** `HealthCheckResponse.status`; the first is what a server gives that does not know. */
+/** The values of `HealthCheckResponse.status`, by number. A response without a status means UNKNOWN. */
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
-/** The one field of request and answer: number 1, a text and an enum. */
+/** The protobuf tags of field 1: a string in the request, and an enum in the response. */
 const [REQUEST_FIELD, ANSWER_FIELD] = [0x0a, 0x08];
 
-/** `grpc.health.v1.Health/Check`, without TLS. A message has five bytes before it: whether it is compressed, and its length. */
+/**
+ * Calls `grpc.health.v1.Health/Check` without TLS. Each message has a five-byte prefix: a compression flag and the
+ * length.
+ */
 async function probeGrpc(target: ProbeTarget, port: number, service: string): Promise<ProbeResult> {
   const { timeoutMs } = target.health;
   const name = Buffer.from(service);
-  // a length of more than seven bits has a second byte
+  // The length is a varint, which needs a second byte from 128 on.
   const length = name.length < 128 ? [name.length] : [(name.length & 127) | 128, name.length >> 7];
   const field = name.length === 0 ? name : Buffer.from([REQUEST_FIELD, ...length, ...name]);
   const { promise, resolve, reject } = Promise.withResolvers<ProbeResult>();

@@ -1,5 +1,6 @@
-// The agent's loop: plan, start what fits, plan again whenever something ended or changed. A wake-up means "look again" and nothing
-// else. One operation per subject at a time; each pool has its own limit, so that slow stops never hold up starts.
+// Runs the agent's reconcile loop: plans, starts operations within the concurrency limits, and plans again whenever an
+// operation ends or something changes. Only one operation per subject runs at a time. Each pool has its own limit, so
+// that slow stops never delay starts.
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -35,7 +36,7 @@ import { Recorder } from "./recorder.ts";
 
 export type PoolLimits = Readonly<Record<Pool, number>>;
 
-/** Who holds host ports now; a snapshot is taken at most once a pass, and only when a plan asks. */
+/** Takes a snapshot of the processes that use host ports. It is called lazily, at most once per planning pass. */
 export type PortOwners = () => PortOwner;
 
 export type ReconcilerContext = {
@@ -49,20 +50,20 @@ export type ReconcilerContext = {
   readonly prober: Prober;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
-  /** Whose network is in force. */
+  /** Returns which tasks the node's network is configured for. */
   readonly network: () => NetworkState;
-  /** Contents of a config, from the coordinator; undefined while none is connected. */
+  /** Returns the function that fetches configs from the coordinator, or undefined while none is connected. */
   readonly configSource: () => ((config: string) => Promise<Uint8Array>) | undefined;
   readonly clock: Clock;
   readonly log: Log;
   readonly limits: PoolLimits;
   readonly portOwners: PortOwners;
   readonly connections: ConnectionCounter | undefined;
-  /** What is left of a task's own lease of this length, in milliseconds. */
+  /** Returns the remaining time of a task lease of this length, in milliseconds. */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly wiring: Wiring;
   readonly fetchImage?: ExecuteContext["fetchImage"];
-  /** The engine stopped answering: no operation is started until `resume`. */
+  /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
   readonly onStatuses: (changed: readonly TaskStatus[], gone: readonly TaskId[]) => void;
   readonly onPlanned: (plan: AgentPlan) => void;
@@ -73,7 +74,7 @@ export class Reconciler {
   readonly #recorder: Recorder;
   readonly #busy = new Map<string, Operation>();
   readonly #inPool: Record<Pool, number> = { look: 0, make: 0, pull: 0, start: 0, hook: 0, stop: 0 };
-  /** Of tasks that drain: what the kernel said last. */
+  /** The last connection count of each draining task. */
   readonly #connections = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   #isRunning = false;
   #isScheduled = false;
@@ -87,12 +88,12 @@ export class Reconciler {
     });
   }
 
-  /** Operations under way, in words. */
+  /** Descriptions of the operations in progress. */
   get underWay(): readonly string[] {
     return [...this.#busy.values()].map(describeOperation);
   }
 
-  /** The engine answers and was looked at in full. */
+  /** Call this when Docker responds and the view has been fully refreshed. */
   resume(): void {
     this.#isRunning = true;
     this.wake();
@@ -103,7 +104,7 @@ export class Reconciler {
     this.#timer?.cancel();
   }
 
-  /** Look again, soon. Any number of calls before that are one. */
+  /** Schedules a planning pass. Multiple calls before that pass are merged. */
   wake(): void {
     if (this.#isScheduled || !this.#isRunning) return;
     this.#isScheduled = true;
@@ -113,7 +114,7 @@ export class Reconciler {
     });
   }
 
-  /** Updates the status of tasks while the engine does not answer. */
+  /** Updates task statuses while Docker does not respond. */
   checkWithoutEngine(liveContainers: ReadonlySet<string>): void {
     const { held, runs, prober } = this.#context;
     const plan = planOutage({ tasks: held.tasks, runs: runs.all, verdicts: prober.verdicts, liveContainers });
@@ -163,7 +164,7 @@ export class Reconciler {
     };
   }
 
-  /** Ids of configs and of values of secrets: both are digests, so none is the same as another. */
+  /** Returns the IDs of the stored configs and secret values. Both are digests, so they cannot collide. */
   #heldFiles(): ReadonlySet<string> {
     const { configs, secrets } = this.#context;
     return secrets.held.size === 0 ? configs.held : configs.held.union(secrets.held);
@@ -257,7 +258,10 @@ export class Reconciler {
     if (after !== run) this.#record([after], []);
   }
 
-  /** Whoever was connected to a container that is gone finds another at the next packet. */
+  /**
+   * Deletes the conntrack entries of a stopped container, so that its clients are routed to another task with their
+   * next packet.
+   */
   #forgetConnections({ taskId, address }: TaskWork): void {
     const { connections, log } = this.#context;
     this.#connections.delete(taskId);
@@ -291,16 +295,16 @@ export class Reconciler {
         return;
       }
       case "countConnections":
-        // whom the kernel does not tell of may be connected still: the drain time decides
+        // If counting fails, assume an open connection and wait for the drain time.
         this.#connections.set(operation.taskId, { open: outcome.ok ? (outcome.connections ?? 0) : 1, atMs: nowMs });
         return;
       case "fetchConfig":
-        // a coordinator that went away is waited for; what it said, or what the disk said, ends the attempt
+        // If the coordinator is unavailable, wait for it. An error from the coordinator or the disk ends the attempt.
         if (outcome.ok || outcome.fault === "unavailable") view.configs.delete(operation.config);
         else view.configs.set(operation.config, { kind: "failed", reason: outcome.reason, atMs: nowMs });
         return;
       default:
-        // whatever made it fail may be the bridge: look again before the next attempt
+        // The bridge may have caused the failure, so inspect it again before the next attempt.
         if (!outcome.ok) view.bridge = undefined;
     }
   }
@@ -309,7 +313,7 @@ export class Reconciler {
     this.#timer?.cancel();
     if (atMs === undefined) return;
     if (atMs <= nowMs) return this.wake();
-    // one millisecond more: a timer may fire early by less than one
+    // Add one millisecond, because a timer can fire up to a millisecond early.
     this.#timer = this.#context.clock.after(atMs - nowMs + 1, () => this.wake());
   }
 }

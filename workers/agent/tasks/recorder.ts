@@ -1,4 +1,4 @@
-// Writes down what became of tasks, and tells it. A last word about a task waits for the disk; a write that fails is tried again.
+// Saves and reports task status. A final status is reported only after it is on disk, and a failed write is retried.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -20,7 +20,7 @@ export type RecorderContext = {
 
 export class Recorder {
   readonly #context: RecorderContext;
-  /** Tasks whose last word is not durable yet. */
+  /** The tasks whose final status is not on disk yet. */
   readonly #untold = new Set<TaskId>();
   #again: Timer | undefined;
 

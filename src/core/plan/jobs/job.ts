@@ -1,5 +1,5 @@
-// Plans one job: continues its runs, starts new ones, and removes old ones from the history. Runs come first: a new run starts only in a
-// later pass that sees their result. Pure.
+// Plans one job: advances its runs, starts new ones and prunes the run history. Active runs are planned first, and a
+// new run starts only in a later pass that sees their result. Pure.
 
 import { invariant } from "../../model/invariant.ts";
 import type { JobSpec, JobState, NextTick } from "../../model/job.ts";
@@ -25,7 +25,7 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextTic
   planRunHistory(context);
 }
 
-/** The state of a new job. Earlier successes of the jobs that it runs after do not start it. */
+/** Returns the initial state of a new job. Earlier successes of the jobs in its `after` list do not start it. */
 function firstState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
   const followed = view.successesOf(spec.after);
   return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed };
@@ -37,13 +37,13 @@ function planRunHistory(context: JobContext): void {
   const ended = runs.filter(({ state }) => state !== "running");
   const skipped = ended.filter(({ state }) => state === "skipped");
   const judged = ended.filter(({ state }) => state !== "skipped");
-  // skipped runs have a limit of their own, so that they do not displace real ones
+  // Skipped runs have a separate limit, so that they do not push executed runs out of the history.
   const excess = [skipped, judged].flatMap((list) => list.slice(0, Math.max(0, list.length - spec.keptRuns)));
   for (const run of excess) {
     const left = snapshot.tasks.filter(({ record }) => record.run === run.number);
     for (const task of left) if (task.hasEnded) pruneTask(builder, task);
     if (left.length === 0) builder.steps.push({ kind: "forgetRun", run });
   }
-  // a task may have been created just before its run ended
+  // A task may have been created just before its run ended.
   for (const run of ended) endRun(context, run, "its run is over");
 }

@@ -1,5 +1,5 @@
-// Plans the tasks of a job's run, and decides when the run has succeeded or failed. A task without attempts left fails the run. A task on a
-// lost node is replaced. Pure.
+// Plans the tasks of one job run, and decides when the run has succeeded or failed. A task that has exhausted its
+// attempts fails the run. A task on a lost node is replaced. Pure.
 
 import type { NodeId } from "../../model/ids.ts";
 import { type JobRun, type JobSpec, type JobState, type NextTick, runKey, type RunState } from "../../model/job.ts";
@@ -14,13 +14,13 @@ export type JobContext = {
   readonly builder: PlanBuilder;
   readonly snapshot: ServiceSnapshot;
   readonly spec: JobSpec;
-  /** Kept runs, oldest first. */
+  /** The stored runs, oldest first. */
   readonly runs: readonly JobRun[];
   readonly job: JobState;
   readonly nextTick: NextTick;
 };
 
-/** Creates a run and updates the job's stored state. `changes`: what else changes in that state. */
+/** Creates a run and updates the job's stored state. `changes` are further updates to that state. */
 export function makeRun(
   { builder, snapshot: { service }, job }: JobContext,
   run: Pick<JobRun, "cause" | "state" | "message"> & Partial<JobRun>,
@@ -44,7 +44,7 @@ export function makeRun(
 type SlotState =
   | { readonly kind: "done" }
   | { readonly kind: "failed"; readonly task: EvaluatedTask }
-  /** It runs, waits for a node, or is stopping before it is replaced. */
+  /** The slot's task is running, waiting for a node, or stopping before it is replaced. */
   | { readonly kind: "active" }
   | { readonly kind: "open"; readonly replaces?: EvaluatedTask };
 
@@ -56,7 +56,7 @@ export function planRun(context: JobContext, run: JobRun): void {
   const { view } = builder;
   const version = snapshot.versionOf(run.specVersion);
   if (version === undefined) return finish(context, run, "failed", `version ${run.specVersion} is no longer kept`);
-  // the run's own version has the timeout that counts, even if the service has changed since
+  // The timeout of the run's own version applies, even if the service has changed since.
   const { timeoutMs } = version.spec.job ?? spec;
   if (timeoutMs > 0 && view.isDue(run.createdAtMs + timeoutMs))
     return finish(context, run, "failed", `it took longer than ${timeoutMs / 1_000} s`);
@@ -138,7 +138,10 @@ function isDone({ status }: EvaluatedTask): boolean {
   return status?.state === "complete";
 }
 
-/** It has no attempts left. On a dead node this says nothing about the job. */
+/**
+ * Whether the task has failed and has no attempts left. A task on a dead node does not count, because the job is not at
+ * fault.
+ */
 function hasFailedForGood({ status, isOnDeadNode }: EvaluatedTask): boolean {
   return status?.exhausted === true && status.state !== "complete" && !isOnDeadNode;
 }
@@ -148,12 +151,12 @@ function failureOf(view: ClusterView, { record, status }: EvaluatedTask): string
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 
-/** Ends a task on a lost node, and one on a draining node, so that it is replaced. */
+/** Stops a task on a lost or draining node, so that it is replaced. */
 function leaveNode(builder: PlanBuilder, task: EvaluatedTask): void {
   const { view } = builder;
   const { desired, nodeId, onlyNode, withdrawal } = task.record;
   if (desired !== "running" || nodeId === undefined) return;
-  // a task that is for this node only stays until the drain's deadline
+  // A task that is bound to this node stays until the drain deadline.
   if (onlyNode !== undefined && (task.isOnLostNode || !isDrainOver(view, task))) return;
   if (task.status?.exhausted === true) return;
   if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
@@ -161,13 +164,16 @@ function leaveNode(builder: PlanBuilder, task: EvaluatedTask): void {
   else if (isToLeave(view, task) && withdrawal === undefined) builder.end(task, `${view.nodeName(nodeId)} is draining`);
 }
 
-/** Moving loses the work of a job so far: with a deadline its tasks may continue until then. */
+/**
+ * Whether a task must leave its draining node now. Moving a job's task loses its progress, so it may continue until the
+ * drain deadline, if there is one.
+ */
 function isToLeave(view: ClusterView, task: EvaluatedTask): boolean {
   if (view.node(task.record.nodeId)?.availability !== "drain") return false;
   return drainUntilMs(view, task) === undefined || isDrainOver(view, task);
 }
 
-/** Nodes on which a task of this run has ended already. */
+/** Returns the nodes on which a task of this run has already been stopped. */
 function avoided(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
   return new Set(tasks.flatMap(({ record }) => (record.desired === "running" ? [] : (record.nodeId ?? []))));
 }
@@ -195,7 +201,7 @@ function openSlots(
   }
 }
 
-/** Fails a scheduled run that no node could start within its starting deadline. */
+/** Fails a scheduled run that no node could start within its starting deadline. Returns true if it did. */
 function isTooLate(context: JobContext, run: JobRun, tasks: readonly EvaluatedTask[]): boolean {
   const { builder, spec } = context;
   if (run.tickAtMs === undefined || tasks.length === 0) return false;

@@ -1,5 +1,5 @@
-// Starts a job's next run: on request, after a deploy, by schedule, or after other jobs succeeded. The reason is marked as handled in the
-// same commit as the run, so that nothing starts twice. Pure.
+// Starts a job's next run: on request, after a deployment, on schedule, or after other jobs have succeeded. The trigger
+// is marked as handled in the same commit that creates the run, so that no run starts twice. Pure.
 
 import { madeFor } from "../../facts/jobs.ts";
 import {
@@ -14,10 +14,13 @@ import { finish, type JobContext, makeRun } from "./run.ts";
 
 /** Scheduled times are whole seconds. */
 const TICK_MS = 1_000;
-/** The limit for a job whose runs may overlap: runs that never end would fill the nodes. */
+/**
+ * The maximum number of active runs of a job whose runs may overlap. Runs that never end would otherwise fill the
+ * nodes.
+ */
 const MAX_ACTIVE_RUNS = 50;
 
-/** Starts at most one run; the next pass sees it. */
+/** Starts at most one run. The next planner pass sees it. */
 export function planStarts(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
   const { service, version } = snapshot;
@@ -40,10 +43,16 @@ function keyOf({ spec }: JobContext, suspended: boolean): string {
   return schedule === undefined ? `after ${spec.after.join(" ")}`.trim() : `${schedule.cron} ${schedule.timezone}`;
 }
 
-/** Scheduled times up to a day ahead were handled before the clock was set back. If they are further ahead, the clock was wrong then. */
+/**
+ * Runs with a scheduled time up to this far ahead were handled before the clock was set back. For runs further ahead,
+ * the clock was wrong at that time.
+ */
 const SET_BACK_MS = 86_400_000;
 
-/** A new or resumed schedule counts from now. Scheduled times and successes from before do not start anything. */
+/**
+ * Returns the job state after its schedule was changed, suspended or resumed. A new or resumed schedule starts now:
+ * earlier scheduled times and successes trigger no run.
+ */
 function rescheduled(context: JobContext, scheduleKey: string): JobState {
   const { job, builder, runs, spec, nextTick } = context;
   const { nowMs } = builder.view;
@@ -55,7 +64,10 @@ function rescheduled(context: JobContext, scheduleKey: string): JobState {
   return { ...rest, scheduleKey, ...(next === undefined ? {} : { nextTickAtMs: next }) };
 }
 
-/** Keeps the successes that were seen already. Earlier successes of newly listed jobs do not count, and after a suspension none do. */
+/**
+ * Returns the successes of `after` jobs that count as already handled. Earlier successes of newly listed jobs trigger
+ * no run, and after a suspension no earlier success does.
+ */
 function followedFromNow({ builder, spec, job }: JobContext): JobState["followed"] {
   const known = job.scheduleKey === "suspended" ? {} : job.followed;
   return { ...builder.view.successesOf(spec.after), ...known };
@@ -84,7 +96,7 @@ function planTick(context: JobContext): void {
   start(answered, "scheduled", {}, tick);
 }
 
-/** The latest scheduled time that has passed, and how many were missed since `first`, up to a limit. */
+/** Returns the latest scheduled time that has passed, and how many were missed since `first`. The count is capped. */
 function newestTick(
   nextTick: NextTick,
   schedule: JobSchedule,
@@ -97,7 +109,7 @@ function newestTick(
     if (next === undefined || next > nowMs) return { tickAtMs, missed };
     tickAtMs = next;
   }
-  // a binary search for the latest scheduled time until now
+  // Binary search for the latest scheduled time up to now.
   let [from, to] = [tickAtMs, nowMs];
   while (to - from > TICK_MS) {
     const middle = Math.floor((from + to) / 2);
@@ -116,13 +128,13 @@ function skip(context: JobContext, tick: Partial<JobRun>, why: string): void {
   );
 }
 
-/** Starts a run when all jobs that it runs after have succeeded again. Removed jobs do not count. */
+/** Starts a run when all jobs in the `after` list have succeeded again. Removed jobs do not count. */
 function planAfter(context: JobContext): void {
   const { builder, spec, job, runs } = context;
   const successes = builder.view.successesOf(spec.after);
   const before = Object.entries(successes);
   if (before.length === 0 || !before.every(([id, succeeded]) => succeeded > (job.followed[id] ?? 0))) return;
-  // the successes stay unused while a run is active
+  // The successes stay pending while a run is active.
   if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
   start(context, "after", { followed: successes });
 }
@@ -133,7 +145,7 @@ function start(context: JobContext, cause: RunCause, changes: Partial<JobState>,
   const { view } = context.builder;
   const number = job.runs + 1;
   const active = runs.filter(({ state }) => state === "running");
-  // a deploy cancels older runs, unless runs may overlap
+  // A deployment cancels older runs, unless runs may overlap.
   const makesWay = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
   if (makesWay) for (const run of active) finish(context, run, "cancelled", `run ${number} replaces it`);
   if (!makesWay && active.length > 0 && spec.overlap === "forbid") {

@@ -1,5 +1,6 @@
-// Decides which slots a rollout changes next, and how: start-first, stop-first, or not yet because the new task has no room. Before an old task
-// stops, its replacement is prepared. It respects the parallelism, and keeps enough healthy tasks. Pure.
+// Decides which slots a rollout updates next, and how: start-first, stop-first, in place, or not yet because the new
+// task does not fit. A replacement is prepared before the old task stops. The plan respects the parallelism and keeps
+// enough tasks healthy. Pure.
 
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
@@ -14,23 +15,23 @@ import { resizableTask, resizeInPlace } from "./resize.ts";
 
 /** The slots of a rollout, grouped by progress. */
 export type SlotProgress = {
-  /** Slots with a healthy task of the current template and no other. */
+  /** Slots that have a healthy task of the current template and no task of another template. */
   readonly done: readonly Slot[];
   /** Slots whose task of the current template failed. The rollout does not wait for them. */
   readonly failed: readonly Slot[];
-  /** How many of them failed in this rollout, within the allowed failure ratio. */
+  /** How many of the failed slots failed in this rollout, within the allowed failure ratio. */
   readonly tolerated: number;
-  /** Slots with tasks of an older template only, or whose last task was of one. */
+  /** Slots that have only tasks of an older template, or whose last task had an older template. */
   readonly outdated: readonly Slot[];
   /** Slots whose old task runs while its replacement is prepared. */
   readonly preparing: readonly Slot[];
-  /** Slots that are being changed. */
+  /** Slots that are being updated. */
   readonly changing: readonly Slot[];
 };
 
 /**
- * Starts as many changes as the policy allows now, and has as many of the next tasks prepared. `isDue`: changes may start now; otherwise tasks are
- * only prepared. True if any change started.
+ * Starts as many slot updates as the policy allows now, and prepares up to as many of the next tasks. If `isDue` is
+ * false, tasks are only prepared. Returns true if any update started.
  */
 export function planBatch(
   builder: PlanBuilder,
@@ -60,7 +61,7 @@ export function planBatch(
   return budget.isUsed;
 }
 
-/** How many slots may change now, and how many healthy tasks may stop for that. */
+/** Counts how many slots may be updated now, and how many healthy tasks may be stopped for that. */
 class Budget {
   #changes: number;
   #stops: number;
@@ -75,7 +76,7 @@ class Budget {
     return this.#changes <= 0;
   }
 
-  /** Uses it for one slot. False: not now. */
+  /** Consumes the budget for one slot. Returns false if the slot must wait. */
   take(stopsHealthy: boolean): boolean {
     if (this.isSpent || (stopsHealthy && this.#stops <= 0)) return false;
     this.#changes -= 1;
@@ -86,8 +87,8 @@ class Budget {
 }
 
 /**
- * For new tasks that wait, because no node had room while the old task ran: has them prepared where they would fit in its place, or stops the old
- * task. True if there was any.
+ * Handles new tasks that wait because no node had room while the old task was running. If a new task would fit in the
+ * old one's place, it is prepared there or the old task is stopped. Returns true if any step was added.
  */
 export function planHandovers(
   builder: PlanBuilder,
@@ -113,7 +114,9 @@ export function planHandovers(
   return builder.steps.length > before;
 }
 
-/** How many healthy tasks may be stopped now. Tolerated failures count as healthy, otherwise the rollout would stop. */
+/**
+ * Returns how many healthy tasks may be stopped now. Tolerated failures count as healthy, or the rollout would stall.
+ */
 function stoppable(policy: UpdatePolicy, progress: SlotProgress): number {
   const { done, failed, tolerated, outdated, preparing, changing } = progress;
   const slotCount = done.length + failed.length + outdated.length + preparing.length + changing.length;
@@ -130,7 +133,7 @@ function brokenFirst(slots: readonly Slot[]): readonly Slot[] {
   return [...slots.filter((slot) => !isInService(slot)), ...slots.filter(isInService)];
 }
 
-/** How a slot with an outdated task changes next. */
+/** The next action for a slot with an outdated task. */
 type Change =
   | { readonly kind: "start-first" | "stop-first" | "wait" }
   | { readonly kind: "prepare"; readonly placed: Placed; readonly old: EvaluatedTask }
@@ -162,7 +165,7 @@ function prepare(
   builder.prepare(snapshot, input, placed, old.record);
 }
 
-/** Stops the tasks of a slot whose replacement is prepared. */
+/** Stops the outdated tasks of a slot whose replacement is prepared. */
 function stopOlder(builder: PlanBuilder, snapshot: ServiceSnapshot, { active }: Slot): void {
   for (const task of active)
     if (!task.isCurrent) builder.handOver(snapshot, task, `updated to version ${snapshot.service.version}`);
@@ -184,7 +187,7 @@ function change(
     why: whyChanged(service.version, old),
     replaces: old.record.id,
     onlyNode: slot.onlyNode,
-    // a task without a node need not stop, but the one before it may still be stopping
+    // An unplaced task does not need to stop, but its predecessor may still be terminating.
     hold:
       order === "stop-first" && mustStop(old)
         ? view.waitForStop(old.record)
@@ -195,7 +198,10 @@ function change(
       builder.handOver(snapshot, task, `updated to version ${service.version}`);
 }
 
-/** The task to replace: the one that runs. A newer one without a node may be left of an earlier change. */
+/**
+ * Returns the task to replace, preferring one that has a node. A newer, unplaced task may be left over from an earlier
+ * update.
+ */
 function oldOf({ active }: Slot): EvaluatedTask | undefined {
   return active.findLast(({ record }) => record.nodeId !== undefined) ?? active.at(-1);
 }
@@ -216,7 +222,7 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
     const current = slot.active.filter(({ isCurrent }) => isCurrent);
     const isSettled = current.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
     const stopsOlder = slot.terminating.some(({ isCurrent }) => !isCurrent);
-    // its last task is of an older template, and there is no new one yet
+    // The slot's last task has an older template, and there is no new task yet.
     const isOlder = lastTasks(slot).at(-1)?.isCurrent === false;
     if (isSettled && current.length === slot.active.length) done.push(slot);
     else if (current.length === 0 && !stopsOlder && isOlder) outdated.push(slot);
@@ -229,18 +235,20 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   return { done, failed, tolerated: failed.filter(isOfIt).length, outdated, preparing, changing };
 }
 
-/** A prepared task of an earlier update does not count: it is one of the old tasks. */
+/**
+ * Whether a replacement is being prepared in the slot. A prepared task from an earlier update counts as an old task.
+ */
 function isBeingPrepared({ active }: Slot): boolean {
   const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && record.onlyPrepare === true);
   return hasPreparedTask && active.some(({ isCurrent }) => !isCurrent);
 }
 
-/** A task of the current template failed. */
+/** Whether the task has the current template and has failed. */
 function hasFailedIn({ isCurrent, isResizing, hasFailed }: EvaluatedTask): boolean {
   return isCurrent && !isResizing && hasFailed;
 }
 
-/** The active tasks of a slot, or the last one that ended. */
+/** Returns the active tasks of a slot or, if there are none, the last one that ended. */
 function lastTasks(slot: Slot): readonly EvaluatedTask[] {
   return slot.active.length > 0 ? slot.active : slot.ended.slice(-1);
 }

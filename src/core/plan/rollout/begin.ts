@@ -1,5 +1,6 @@
-// Starts a rollout, and pauses or resumes it on request. Canary and blue-green updates begin with a trial beside the old tasks. Rollbacks
-// and forced restarts have no trial. The service's record holds what users requested, the rollout's record what was done. Pure.
+// Starts a rollout, and pauses or resumes it on request. Canary and blue-green updates start with a trial phase, in
+// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. The service record holds the
+// user's requests, and the rollout record holds which of them were handled. Pure.
 
 import { isBeside, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
@@ -11,7 +12,7 @@ import { isCarriedOver, isCurrentRollout } from "./task-sets.ts";
 export function begin(snapshot: ServiceSnapshot, nowMs: number): Rollout {
   const { service, rollout } = snapshot;
   if (isBeside(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
-    // a trial restarts its timers, because the new change may have other ones
+    // A trial restarts its timers, because the new change may configure other durations.
     const { answered: _answered, healthySinceMs: _since, ...rest } = rollout;
     const progress = { done: 0, of: 0, ...rollout.progress, atMs: nowMs };
     return { ...rest, toVersion: service.version, message: service.changeReason, progress };
@@ -30,9 +31,9 @@ export function begin(snapshot: ServiceSnapshot, nowMs: number): Rollout {
 }
 
 function previousVersionOf({ service, rollout }: ServiceSnapshot): number | undefined {
-  // a forced restart keeps the version
+  // A forced restart keeps the version.
   if (rollout?.toVersion === service.version) return service.version;
-  // a version that was only on trial is not a previous version
+  // A version that never got past its trial does not count as the previous version.
   const wasTried = rollout !== undefined && phaseOf(rollout) === "trial" && !service.isRollback;
   return wasTried ? rollout.fromVersion : service.previousVersion;
 }
@@ -53,15 +54,21 @@ function wasOnTrial({ version, versionOf, rollout }: ServiceSnapshot): boolean {
   return versionOf(rollout.toVersion)?.templateHash === version.templateHash;
 }
 
-/** States in which a rollout still starts changes. */
+/** The states in which a rollout still starts slot updates. */
 const PAUSABLE: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back"]);
 
-/** Whether a user can pause it. A first deployment has started all its tasks already. */
+/**
+ * Whether a user can pause the rollout. A first deployment cannot be paused, because it has already started all its
+ * tasks.
+ */
 export function isPausable({ state, fromVersion }: Rollout): boolean {
   return PAUSABLE.has(state) && fromVersion !== undefined;
 }
 
-/** Pauses or resumes as users asked. True if that ends this pass. */
+/**
+ * Pauses or resumes the rollout as a user requested. Returns true if it did, which ends this planner pass for the
+ * service.
+ */
 export function applyRequests(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
   const { asked } = service;
   if (!isPaused(rollout)) {
@@ -95,13 +102,15 @@ const WORDS: Partial<Readonly<Record<RolloutState, string>>> = {
   rolling_back: "rolling back",
 };
 
-/** Resumes a rollout. The pause does not count as time, and earlier failures are ignored. */
+/**
+ * Resumes a rollout. The paused time does not count towards its timers, and the failures that paused it are ignored.
+ */
 function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;
   const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
   const isByHand = paused?.byHand === true;
-  // a rollout that exceeded its deadline gets the full time again
+  // A rollout that exceeded its progress deadline gets the full time again.
   const countedSinceMs = progress?.atMs ?? rest.promotedAtMs ?? rest.startedAtMs;
   const atMs = isByHand ? countedSinceMs + pausedMs : nowMs;
   const kept =
@@ -121,7 +130,7 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   );
 }
 
-/** The time of a pause does not shorten how long the old tasks are kept. */
+/** Shifts the promotion time, so that a pause does not shorten how long the old tasks are kept. */
 function keptOn(promotedAtMs: number, pausedMs: number): { readonly promotedAtMs: number } {
   return { promotedAtMs: promotedAtMs + pausedMs };
 }

@@ -1,5 +1,6 @@
-// Ends a rollout early, after too many failed tasks or too long without progress. It then pauses or rolls back. A failed version gets no
-// new tasks, and a rollback is never rolled back. Pauses and the delay between batches do not count as time. Pure.
+// Fails a rollout after too many failed tasks or too long without progress; it then pauses or rolls back. A failed
+// version gets no new tasks, and a rollback is never rolled back. Pauses and the delay between batches do not count
+// towards the progress deadline. Pure.
 
 import { lastGoodVersion, progressDeadlineMs, spanOf } from "../../facts/rollouts.ts";
 import { hasFailedSince } from "../../facts/tasks.ts";
@@ -13,7 +14,7 @@ import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.t
 
 const CAN_FAIL: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back", "watching"]);
 
-/** Records new failures, and ends the rollout if there are too many. True if there was something to do. */
+/** Records new task failures, and fails the rollout if there are too many. Returns true if it added a step. */
 export function planFailures(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -22,7 +23,7 @@ export function planFailures(
   slotCount: number,
 ): boolean {
   if (!CAN_FAIL.has(rollout.state)) return false;
-  // a first deployment has no earlier version: it keeps trying, and says why it does not succeed
+  // A first deployment has no version to return to. It keeps trying and reports why it fails.
   const canAct = rollout.fromVersion !== undefined && policy.failureAction !== "continue";
   const isKept = (id: TaskId): boolean => snapshot.tasks.some(({ record }) => record.id === id);
   const counted = canAct ? rollout.failedTaskIds : rollout.failedTaskIds.filter(isKept);
@@ -47,7 +48,7 @@ function failedTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rol
       task.record.specVersion === rollout.toVersion &&
       task.record.force === rollout.force &&
       !task.isOnLostNode &&
-      // a drain ends tasks too, which says nothing about the version
+      // A drain also stops tasks, which is not the version's fault.
       view.node(task.record.nodeId)?.availability !== "drain" &&
       hasFailedIn(rollout, task),
   );
@@ -66,7 +67,9 @@ function failureReason(view: ClusterView, task: EvaluatedTask | undefined): stri
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 
-/** Ends a failed rollout: the service returns to the last good version, or the rollout pauses until a user decides. */
+/**
+ * Handles a failed rollout: the service returns to the last good version, or the rollout pauses until a user decides.
+ */
 function endRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -81,7 +84,7 @@ function endRollout(
   if (target === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
     const paused = { from: rollout.state, atMs: nowMs, byHand: false };
-    // earlier requests to resume do not apply to this pause
+    // Earlier resume requests do not apply to this pause.
     const answered = { promotions: rollout.answered?.promotions ?? 0, resumes: service.asked?.resumes ?? 0 };
     builder.noteRollout({ ...rollout, state, paused, answered, message: `paused: ${why}` }, why);
   } else {
@@ -100,7 +103,7 @@ function endUnplaced(builder: PlanBuilder, { tasks }: ServiceSnapshot, { toVersi
   }
 }
 
-/** Records progress: more slots are done, or their total changed. True if there was something to record. */
+/** Records progress if more slots are done or the total has changed. Returns true if it added a step. */
 export function recordProgress(builder: PlanBuilder, rollout: Rollout, done: number, of: number): boolean {
   const { progress } = rollout;
   if (done <= (progress?.done ?? 0) && [0, of].includes(progress?.of ?? 0)) return false;
@@ -109,7 +112,7 @@ export function recordProgress(builder: PlanBuilder, rollout: Rollout, done: num
   return true;
 }
 
-/** Whether the progress deadline has passed. A first deployment has none: it tries for as long as it takes. */
+/** Whether the progress deadline has passed. A first deployment has no deadline and keeps trying. */
 export function isProgressDeadlineExceeded(view: ClusterView, rollout: Rollout, policy: UpdatePolicy): boolean {
   if (rollout.fromVersion === undefined) return false;
   const sinceMs = rollout.progress?.atMs ?? rollout.promotedAtMs ?? rollout.startedAtMs;
@@ -117,7 +120,7 @@ export function isProgressDeadlineExceeded(view: ClusterView, rollout: Rollout, 
   return view.isDue(Math.max(sinceMs, batchDueAtMs) + progressDeadlineMs(policy));
 }
 
-/** Ends a rollout that made no progress, and says what it waited for in `slots`. */
+/** Fails a rollout that made no progress, and reports what it was waiting for in `slots`. */
 export function failOnProgressDeadline(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -130,11 +133,11 @@ export function failOnProgressDeadline(
   endRollout(builder, snapshot, rollout, policy, why);
 }
 
-/** Describes what a rollout waits for in these slots. */
+/** Describes what a rollout is waiting for in these slots. */
 function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   const [task] = slots
     .flatMap((slot) => [...slot.active, ...slot.terminating])
-    // a prepared task waits for its turn
+    // A prepared task is only waiting for its turn.
     .filter((one) => !one.isHealthy && !isPrepared(one))
     .sort(({ record: a }, { record: b }) => b.createdAtMs - a.createdAtMs || (a.id < b.id ? -1 : 1));
   if (task === undefined) return slots.length === 1 ? "one slot" : `${slots.length} slots`;

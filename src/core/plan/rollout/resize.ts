@@ -1,5 +1,5 @@
-// Applies a change of limits and reservations to the running container where possible. The task keeps its container, address and
-// connections. If the engine refuses, the task is replaced. Pure.
+// Applies changed resource limits and reservations to the running container where possible. The task keeps its
+// container, address and connections. If the engine rejects the change, the task is replaced. Pure.
 
 import { failedAttempts } from "../../facts/tasks.ts";
 import { canonicalJson } from "../../model/canonical.ts";
@@ -10,7 +10,10 @@ import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 
-/** Whether engines can make this change without a new container. They can change an existing limit, but not remove it. */
+/**
+ * Whether an engine can apply this change without a new container. Engines can change an existing limit, but cannot
+ * remove it.
+ */
 export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
   if (canonicalJson({ ...before, resources: {} }) !== canonicalJson({ ...after, resources: {} })) return false;
   const [from, to] = [before.resources, after.resources];
@@ -26,7 +29,7 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
   );
 }
 
-/** The slot's task if it can be changed in place and its node has room for that. */
+/** Returns the slot's task if it can be resized in place and its node has room for the new size. */
 export function resizableTask(
   view: ClusterView,
   { service, version }: ServiceSnapshot,
@@ -45,7 +48,7 @@ export function resizableTask(
   return hasRoom ? task : undefined;
 }
 
-/** Changes a resizable task in place. */
+/** Resizes a task in place. */
 export function resizeInPlace(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): void {
   const { view } = builder;
   const { record, status, template: before } = task;
@@ -60,7 +63,7 @@ export function resizeInPlace(builder: PlanBuilder, { version }: ServiceSnapshot
   });
 }
 
-/** The additional reservations. What a smaller size frees is available only after the change. */
+/** Returns the increase in reservations. Resources freed by a decrease become available only after the resize. */
 function growth(before: ResourceAmounts, after: ResourceAmounts): ResourceAmounts {
   return {
     cpus: Math.max(0, after.cpus - before.cpus),

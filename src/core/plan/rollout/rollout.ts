@@ -1,5 +1,5 @@
-// Plans a service's rollout from one version to another: trial, batches, monitor period. One record holds its state, so it continues after
-// a restart of the coordinator. Pure.
+// Plans a service's rollout from one version to another: the canary or blue-green trial, the batches and the monitor
+// period. One record holds its state, so it continues after a coordinator restart. Pure.
 
 import { policyFor } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
@@ -12,7 +12,7 @@ import { isProgressDeadlineExceeded, planFailures, failOnProgressDeadline, recor
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planSwitched, planTrial } from "./trial.ts";
 
-/** Plans the next steps of a rollout. `taskSets`: the tasks of both versions while these run side by side. */
+/** Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. */
 export function planRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -54,7 +54,10 @@ export function planRollout(
   }
 }
 
-/** Whether the rollout waits for a dependency. It says so, and its timers stop meanwhile. */
+/**
+ * Whether the rollout waits for a dependency. The reason is saved as the rollout's message, and its timers stop in the
+ * meantime.
+ */
 function isHeldBack(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
   const reason = builder.view.unmetDependency(snapshot);
   const message = reason ?? snapshot.service.changeReason;
@@ -64,13 +67,16 @@ function isHeldBack(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Ro
     const record: Rollout =
       reason === undefined ? { ...rest, message, progress } : { ...rollout, message, isHeld: true };
     builder.noteRollout(record, message);
-    // the next pass continues with the new record
+    // The next planner pass continues with the new record.
     return true;
   }
   return reason !== undefined;
 }
 
-/** Updates slots that were unreachable during the rollout: a node that returns still has an old task. True if any changes. */
+/**
+ * Updates slots that were unreachable during the rollout, because a node that comes back still has an old task. Returns
+ * true if it added a step.
+ */
 function catchUp(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -92,7 +98,7 @@ function advance(
   const { done, failed, outdated, preparing, changing } = progress;
   const left = [...changing, ...preparing, ...outdated];
   if (left.length === 0) {
-    // a first deployment ends when all tasks are healthy, however long that takes
+    // A first deployment finishes only when all tasks are healthy, however long that takes.
     if (failed.length === 0 || rollout.fromVersion !== undefined)
       converge(builder, snapshot, rollout, policy, progress);
     return;
@@ -112,14 +118,17 @@ function advance(
     failOnProgressDeadline(builder, snapshot, rollout, policy, left);
 }
 
-/** No old task works or ever did, so all are replaced at once. */
+/** Whether no old task works and none has a stable version. All tasks are then replaced at once. */
 function hasNothingToLose({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
   const slots = [...progress.outdated, ...progress.preparing, ...progress.changing];
   const old = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
   return old.length > 0 && old.every((task) => !isWorking(task) && versionOf(task.record.specVersion)?.stable !== true);
 }
 
-/** Without a delay the next slot starts as soon as one is done. With a delay, the next batch waits after the whole batch is done. */
+/**
+ * Whether the next batch may start. Without a delay, the next slot starts as soon as one is done. With a delay, the
+ * wait begins when the whole batch is done.
+ */
 function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy, progress: SlotProgress): boolean {
   const { view } = builder;
   if (policy.delayMs === 0) return true;
@@ -163,7 +172,7 @@ function converge(
   builder.noteRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
 }
 
-/** "1 of 3 tasks is not healthy" */
+/** Formats a message such as "1 of 3 tasks is not healthy". */
 export function notHealthy(count: number, of: number): string {
   return `${count} of ${of} tasks ${count === 1 ? "is" : "are"} not healthy`;
 }
@@ -188,7 +197,10 @@ function complete(
     builder.steps.push({ kind: "stable", service, version: rollout.toVersion });
 }
 
-/** The state in the terms of Docker Swarm's UpdateStatus; undefined until a service is changed for the first time. */
+/**
+ * Returns the rollout's state in the format of Docker Swarm's UpdateStatus. Returns undefined until a service is
+ * updated for the first time.
+ */
 export function updateStatusOf(rollout: Rollout | undefined): UpdateStatus | undefined {
   if (rollout?.fromVersion === undefined) return undefined;
   return {

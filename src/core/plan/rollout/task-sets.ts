@@ -1,5 +1,5 @@
-// While two versions run side by side, each slot has an old and a new task, which are planned separately. Decides how many new tasks there
-// are, their load-balancing weights, and what happens when a newer change arrives. Pure.
+// Plans the old and the new task of each slot separately while two versions run side by side (canary or blue-green).
+// Decides the number of new tasks, their load-balancing weights, and what happens when a newer change arrives. Pure.
 
 import { isBeside, isHalted, phaseOf, trialCount } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";
@@ -10,11 +10,11 @@ import { type EvaluatedTask, isWorking, type ServiceSnapshot, type Slot } from "
 import { planSlot } from "../slots.ts";
 
 export type TaskSets = {
-  /** Old tasks of every slot. */
+  /** Every slot, with only its old tasks. */
   readonly old: readonly Slot[];
-  /** New tasks of the slots that should have one. */
+  /** The slots that should have a new task, with only their new tasks. */
   readonly fresh: readonly Slot[];
-  /** New tasks in other slots: they are stopped. */
+  /** New tasks in the other slots. They are stopped. */
   readonly surplus: readonly EvaluatedTask[];
 };
 
@@ -24,8 +24,8 @@ export function isCurrentRollout({ service, rollout }: ServiceSnapshot): boolean
 }
 
 /**
- * Splits the slots into old and new tasks; undefined unless two versions run side by side. `old`: the slots of the old version; `counted`:
- * the slots that the rollout waits for.
+ * Splits the slots into old and new tasks. Returns undefined unless two versions run side by side. `oldSlots` are the
+ * slots of the old version, and `countedSlots` are those that the rollout waits for.
  */
 export function taskSetsOf(
   snapshot: ServiceSnapshot,
@@ -38,7 +38,7 @@ export function taskSetsOf(
   const isWithNew = (slot: Slot): boolean => slot.active.some(isFresh);
   const { strategy } = version.spec.update;
   const wanted = phaseOf(rollout) === "switched" ? counted.length : trialCount(strategy, counted.length);
-  // slots that have a new task keep it
+  // Slots that already have a new task keep it.
   const chosen = new Set(
     [...counted.filter(isWithNew), ...counted.filter((slot) => !isWithNew(slot))].slice(0, wanted),
   );
@@ -75,7 +75,7 @@ export function planTaskSets(
   };
   for (const task of taskSets.surplus) builder.end(task, "the trial needs fewer tasks");
   for (const slot of taskSets.old) {
-    // old tasks that are kept only for a rollback are not replaced, nor tasks of a deleted version
+    // Old tasks are not replaced if they are kept only for a rollback, or if their version was deleted.
     if (isSwitched || !hasFrom) endWithoutReplacement(builder, slot);
     else planSlot(builder, { ...snapshot, taskSet: { isNew: false, weight: FULL_WEIGHT } }, slot, budgets.old);
   }
@@ -85,7 +85,7 @@ export function planTaskSets(
   }
 }
 
-/** Stops tasks that must leave their node, without a replacement. */
+/** Stops tasks that must leave their node or have no attempts left, without replacing them. */
 function endWithoutReplacement(builder: PlanBuilder, slot: Slot): void {
   for (const task of slot.active) {
     const why = reasonToMove(builder.view, task);
@@ -95,12 +95,12 @@ function endWithoutReplacement(builder: PlanBuilder, slot: Slot): void {
   }
 }
 
-/** The slots with a task that works. */
+/** Returns the slots that have a working task. */
 export function workingSlots(slots: readonly Slot[]): readonly Slot[] {
   return slots.filter((slot) => slot.active.some(isWorking));
 }
 
-/** Sets the load-balancing weight of tasks where it is wrong. */
+/** Corrects the load-balancing weights of tasks. */
 export function planWeights(builder: PlanBuilder, snapshot: ServiceSnapshot): void {
   const wrong = snapshot.tasks.filter((task) => task.isActive && weightOf(snapshot, task) !== task.record.weight);
   for (const [weight, tasks] of Map.groupBy(wrong, (task) => weightOf(snapshot, task)))
@@ -120,7 +120,10 @@ function trialWeight({ strategy }: UpdatePolicy): number {
 
 const FULL_WEIGHT = 100;
 
-/** A newer change arrived during a trial: its new tasks stop. After the switch the old tasks stop instead. Tasks that the newer change needs stay. */
+/**
+ * Stops tasks when a newer change supersedes the rollout: the new tasks during a trial, or the old tasks after the
+ * blue-green switch. Tasks that the newer change needs are kept.
+ */
 export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
   if (isCarriedOver(snapshot, rollout)) return;
   const { tasks, versionOf } = snapshot;
@@ -139,10 +142,10 @@ export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, 
   }
 }
 
-/** Whether the newer change needs the same tasks, so that the trial or the switched state continues. */
+/** Whether the newer change needs the same tasks, so that the rollout continues in its "trial" or "switched" state. */
 export function isCarriedOver({ service, version, versionOf }: ServiceSnapshot, rollout: Rollout): boolean {
   const isSame = versionOf(rollout.toVersion)?.templateHash === version.templateHash;
   if (!isSame || service.force !== rollout.force || service.isRollback) return false;
-  // a failed trial starts again
+  // A failed trial starts again.
   return phaseOf(rollout) === "switched" || (phaseOf(rollout) === "trial" && !isHalted(rollout));
 }

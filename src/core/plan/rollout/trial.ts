@@ -1,6 +1,6 @@
-// Plans the trial of a canary or blue-green update: new tasks run beside the old ones until they have been healthy for the configured time,
-// or until a user promotes them. Then canaries continue in batches, and blue-green switches all traffic and keeps the old tasks for a
-// while. Pure.
+// Plans the trial phase of a canary or blue-green update. New tasks run alongside the old ones until they have been
+// healthy for the configured time or a user promotes them. A canary update then continues in batches. A blue-green
+// update switches all traffic and keeps the old tasks for a while. Pure.
 
 import { spanOf } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";
@@ -10,7 +10,7 @@ import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { isProgressDeadlineExceeded, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { type TaskSets, workingSlots } from "./task-sets.ts";
 
-/** Waits until the new tasks have been healthy for long enough. */
+/** Promotes the new tasks once they have been healthy for long enough, or on request. */
 export function planTrial(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -24,7 +24,7 @@ export function planTrial(
     return;
   }
   const working = workingSlots(fresh).length;
-  // while all nodes are lost there is nothing to try
+  // There are no slots for new tasks while all nodes are lost, so the trial waits.
   const isOnLostOnes =
     old.length > 0 || snapshot.tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
   if (working < fresh.length || (fresh.length === 0 && isOnLostOnes)) {
@@ -48,7 +48,7 @@ export function planTrial(
   }
 }
 
-/** A new task stopped working: the healthy time starts again from zero. */
+/** Resets the healthy timer, because a new task has stopped working. */
 function interrupt(builder: PlanBuilder, rollout: Rollout, working: number, of: number): void {
   const { healthySinceMs: _since, ...rest } = rollout;
   const message = `${working} of ${of} new tasks are healthy: the wait starts again when all are`;
@@ -79,7 +79,7 @@ function promote(builder: PlanBuilder, rollout: Rollout, why: string, strategy: 
   );
 }
 
-/** After the switch: stops keeping the old tasks when their time is over, or on request. */
+/** After the blue-green switch, releases the old tasks when their retention time is over or on request. */
 export function planSwitched(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -90,7 +90,7 @@ export function planSwitched(
   const isAsked = isPromotionAsked(snapshot, rollout);
   if (!isAsked && !builder.view.isDue((rollout.promotedAtMs ?? rollout.startedAtMs) + keepMs)) return;
   const message = "the old tasks are not kept any longer";
-  // the time during which old tasks were kept does not count as time without progress
+  // The retention time of the old tasks does not count towards the progress deadline.
   const progress = { done: 0, of: 0, atMs: builder.view.nowMs };
   const next: Rollout = { ...answered(snapshot, rollout), state: "updating", message, progress };
   builder.noteRollout(next, message);

@@ -1,4 +1,4 @@
-// Jobs of a world in memory: what every test of their plan begins with.
+// Defines the in-memory cluster with job helpers that all tests of job planning use.
 
 import { expect } from "vitest";
 import type { JobRun, JobSpec } from "../../../../src/core/model/job.ts";
@@ -14,7 +14,7 @@ export class Jobs extends WorldModel {
   constructor(nodes = 3) {
     super();
     for (let number = 1; number <= nodes; number++) this.node(`n${number}`);
-    // half a minute past: the next tick of every minute is thirty seconds away
+    // Start at 30 seconds past the minute, so that a schedule for every minute is next due in 30 seconds.
     this.nowMs = Date.UTC(2026, 0, 5, 10, 0, 30);
   }
 
@@ -31,7 +31,7 @@ export class Jobs extends WorldModel {
     return this.runs(name).map((run) => `${run.number} ${run.state}`);
   }
 
-  /** A task's container ends: well, or for good. */
+  /** Ends a task's container, either successfully or with a final failure. */
   end(task: Task | undefined, isFine = true): void {
     if (task === undefined) return expect.fail("there is no such task");
     const how = isFine ? ({ state: "complete", exitCode: 0 } as const) : ({ state: "failed", exitCode: 3 } as const);
@@ -39,7 +39,7 @@ export class Jobs extends WorldModel {
     this.rest();
   }
 
-  /** Every task that is to run ends well. */
+  /** Completes every live task of the job successfully. */
   endAll(name: string): void {
     for (const task of this.live(name)) this.end(task);
   }

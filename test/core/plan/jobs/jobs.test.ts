@@ -1,10 +1,10 @@
-// Jobs in the plan: when a run is made, what it makes, how it ends, and what is kept of it.
+// Tests job planning: when a run starts, which tasks it creates, how it ends, and what the history keeps.
 
 import { describe, expect, test } from "vitest";
 import { Jobs, MINUTE_MS, ONCE } from "./jobs-model.ts";
 
 describe("a job without a schedule", () => {
-  test("runs once when it is deployed, and again only for another template or by force", () => {
+  test("a job without a schedule runs once when it is deployed, and again only when its template changes", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     expect(jobs.states("seed")).toEqual(["1 running"]);
@@ -18,7 +18,7 @@ describe("a job without a schedule", () => {
     expect(jobs.states("seed")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("makes so many tasks at once, and as many as it must complete", () => {
+  test("a job runs at most its concurrency of tasks at once until it reaches its number of completions", () => {
     const jobs = new Jobs();
     jobs.job("parts", {}, { kind: "replicated-job", completions: 5, concurrency: 2 });
     expect(jobs.live("parts")).toHaveLength(2);
@@ -30,7 +30,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("parts"), "what has completed is kept for its logs, and is not to run").toEqual([]);
   });
 
-  test("fails when a task's attempts are used up, ends the others, and says which and why", () => {
+  test("a job run fails when one task exhausts its retries, stops the other tasks, and reports the task and the reason", () => {
     const jobs = new Jobs();
     jobs.job("parts", {}, { kind: "replicated-job", completions: 3, concurrency: 0 });
     const [first] = jobs.live("parts");
@@ -43,7 +43,7 @@ describe("a job without a schedule", () => {
     expect(jobs.states("parts"), "nobody asked again").toEqual(["1 failed"]);
   });
 
-  test("is made again elsewhere when its node is lost, and what the node finished all the same counts", () => {
+  test("a job task on a lost node is recreated elsewhere, but its completion still counts if the node returns", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
@@ -58,7 +58,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed")).toEqual([]);
   });
 
-  test("leaves a draining node in order: stopped there first, then made again", () => {
+  test("a job task on a draining node is stopped before it is recreated elsewhere", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
@@ -71,7 +71,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed").map((task) => task.nodeId === first?.nodeId)).toEqual([false]);
   });
 
-  test("may go on on a node that drains with a deadline, until then", () => {
+  test("a job task keeps running on a draining node until the drain deadline", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
@@ -87,7 +87,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed").map((task) => task.nodeId === first?.nodeId)).toEqual([false]);
   });
 
-  test("that takes longer than it may fails", () => {
+  test("a job run fails when it exceeds its timeout", () => {
     const jobs = new Jobs();
     jobs.job("seed", { timeoutMs: MINUTE_MS });
     jobs.pass(MINUTE_MS - 1);
@@ -97,7 +97,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed")).toEqual([]);
   });
 
-  test("is held to the time that it began with, though its job is changed to have none", () => {
+  test("a job run keeps the timeout that it started with, even if the job's timeout is removed", () => {
     const jobs = new Jobs();
     jobs.job("seed", { timeoutMs: MINUTE_MS });
     jobs.job("seed", { timeoutMs: 0 });
@@ -105,7 +105,7 @@ describe("a job without a schedule", () => {
     expect(jobs.runs("seed")).toMatchObject([{ state: "failed", message: "it took longer than 60 s" }]);
   });
 
-  test("deployed anew while it runs makes way for what is new", () => {
+  test("deploying a changed job cancels its active run and starts a new one", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     jobs.job("seed", {}, ONCE, "web:v2");
@@ -113,7 +113,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed").map((task) => task.run)).toEqual([2]);
   });
 
-  test("that fits nowhere waits, says why, and runs once it fits", () => {
+  test("a job task that fits on no node waits with a reason, and is placed once a node is available", () => {
     const jobs = new Jobs(0);
     jobs.job("seed");
     expect(jobs.live("seed")).toMatchObject([{ waiting: expect.stringContaining("there are no nodes") }]);
@@ -123,8 +123,8 @@ describe("a job without a schedule", () => {
   });
 });
 
-describe("a job on every node", () => {
-  test("is for the nodes that were there when its run was made, and a node that is removed holds it up no longer", () => {
+describe("a global job", () => {
+  test("a global job runs on the nodes that existed when the run started, and does not wait for a removed node", () => {
     const jobs = new Jobs(2);
     jobs.job("tidy", {}, { kind: "global-job" });
     expect(jobs.live("tidy").map((task) => task.onlyNode)).toEqual(["n1", "n2"]);
@@ -137,15 +137,15 @@ describe("a job on every node", () => {
     expect(jobs.states("tidy")).toEqual(["1 succeeded"]);
   });
 
-  test("fails at once when no node can be reached", () => {
+  test("a global job fails immediately when no node is reachable", () => {
     const jobs = new Jobs(0);
     jobs.job("tidy", {}, { kind: "global-job" });
     expect(jobs.runs("tidy")).toMatchObject([{ state: "failed", message: expect.stringContaining("no node") }]);
   });
 });
 
-describe("a job after others", () => {
-  test("runs when all before it have succeeded since its last run, not for successes of before it was there", () => {
+describe("a job that runs after other jobs", () => {
+  test("a job with `after` runs when all listed jobs have succeeded since its last run, ignoring successes before its deploy", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.endAll("a");
@@ -165,7 +165,7 @@ describe("a job after others", () => {
     expect(jobs.states("report")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("does not follow a failure, and waits for its own run to end before it follows again", () => {
+  test("a job with `after` is not triggered by a failure, and is triggered again only after its own run has ended", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("report", { after: ["a"] });
@@ -180,7 +180,7 @@ describe("a job after others", () => {
     expect(jobs.states("report")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("that is suspended meanwhile does not follow what succeeded then", () => {
+  test("a job with `after` ignores successes that happened while it was suspended", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("report", { after: ["a"] });
@@ -194,7 +194,7 @@ describe("a job after others", () => {
     expect(jobs.states("report")).toEqual(["1 running"]);
   });
 
-  test("that is to follow one more follows only what that one does from then on", () => {
+  test("when a job is added to `after`, only its later successes count", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("b");
@@ -209,8 +209,8 @@ describe("a job after others", () => {
   });
 });
 
-describe("the history", () => {
-  test("keeps so many runs with their tasks, and takes the traces of older ones away", () => {
+describe("job history", () => {
+  test("the job history keeps the configured number of runs with their tasks and deletes older ones", () => {
     const jobs = new Jobs();
     jobs.job("seed", { keptRuns: 2 });
     for (let turn = 0; turn < 4; turn++) {
@@ -225,7 +225,7 @@ describe("the history", () => {
     expect(jobs.tasks("seed").map((task) => task.run)).toEqual([4, 5]);
   });
 
-  test("of a removed job goes with it", () => {
+  test("the history of a job is deleted when the job is removed", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     jobs.state.service.delete("seed");

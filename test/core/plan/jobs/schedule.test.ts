@@ -1,4 +1,4 @@
-// Jobs by a calendar in the plan: each tick is answered once, whoever was away meanwhile.
+// Tests the planning of scheduled jobs. Each scheduled time is handled exactly once, even if the coordinator was down.
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -9,8 +9,8 @@ import { EACH_MINUTE, Jobs, MINUTE_MS } from "./jobs-model.ts";
 
 const calendar = createCalendar();
 
-describe("a schedule", () => {
-  test("makes a run at each tick and none at the deploy, and the plan says when it wants to be asked next", () => {
+describe("job schedules", () => {
+  test("a scheduled job runs at each scheduled time but not at its deploy, and the plan reports when it is next due", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     expect(jobs.runs("tick")).toEqual([]);
@@ -22,14 +22,14 @@ describe("a schedule", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("of a night without a coordinator makes one run in the morning, which says for how many it stands", () => {
+  test("after coordinator downtime, a scheduled job runs once and records how many times it missed", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.pass(30 * MINUTE_MS);
     expect(jobs.runs("tick")).toMatchObject([{ state: "running", missed: 29, tickAtMs: Date.UTC(2026, 0, 5, 10, 30) }]);
   });
 
-  test("of every second, and a day without a coordinator: the newest tick is run, and the calendar is not asked for each", () => {
+  test("after a day of downtime, a job scheduled every second runs for the latest time without enumerating all missed times", () => {
     const jobs = new Jobs();
     jobs.job("tick", { schedule: { cron: "* * * * * *", timezone: "UTC" } });
     jobs.nowMs = Date.UTC(2026, 0, 6, 10, 0, 30, 500);
@@ -41,11 +41,11 @@ describe("a schedule", () => {
     expect(steps.flatMap((step) => (step.kind === "run" ? [step.run] : []))).toMatchObject([
       { state: "running", missed: 1_000, tickAtMs: Date.UTC(2026, 0, 6, 10, 0, 30) },
     ]);
-    // a thousand are counted, the rest of the 86,400 are not
+    // Only 1,000 of the 86,400 missed times are counted.
     expect(asked).toBeLessThan(1_050);
   });
 
-  test("that may run beside itself does so fifty times, and no more", () => {
+  test("a scheduled job that allows overlap has at most 50 active runs", () => {
     const jobs = new Jobs();
     jobs.job("tick", { ...EACH_MINUTE, overlap: "allow" });
     for (let minute = 0; minute < 51; minute++) jobs.pass(MINUTE_MS);
@@ -57,7 +57,7 @@ describe("a schedule", () => {
     });
   });
 
-  test("whose tick is later than its starting deadline is skipped, and the history says so", () => {
+  test("a scheduled run that misses its starting deadline is recorded as skipped", () => {
     const jobs = new Jobs();
     jobs.job("daily", { schedule: { cron: "0 12 * * *", timezone: "UTC" }, startingDeadlineMs: 10 * MINUTE_MS });
     jobs.nowMs = Date.UTC(2026, 0, 5, 12, 11);
@@ -72,15 +72,18 @@ describe("a schedule", () => {
     ["forbid", ["1 running", "2 skipped"]],
     ["allow", ["1 running", "2 running"]],
     ["replace", ["1 cancelled", "2 running"]],
-  ] as const)("with overlap %s at a tick while a run is under way", (overlap, states) => {
-    const jobs = new Jobs();
-    jobs.job("tick", { ...EACH_MINUTE, overlap });
-    jobs.pass(30_000);
-    jobs.pass(MINUTE_MS);
-    expect(jobs.states("tick")).toEqual(states);
-  });
+  ] as const)(
+    "a scheduled job follows the overlap policy %s when it is due while a run is active",
+    (overlap, states) => {
+      const jobs = new Jobs();
+      jobs.job("tick", { ...EACH_MINUTE, overlap });
+      jobs.pass(30_000);
+      jobs.pass(MINUTE_MS);
+      expect(jobs.states("tick")).toEqual(states);
+    },
+  );
 
-  test("that is suspended makes no runs, except one that is asked for, and goes on from now when it is resumed", () => {
+  test("a suspended job runs only on request, and does not catch up on missed times when it is resumed", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.suspend("tick", true);
@@ -95,7 +98,7 @@ describe("a schedule", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("changed counts from the change", () => {
+  test("a changed job schedule applies from the time of the change", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.job("tick", { schedule: { cron: "0 * * * *", timezone: "UTC" } });
@@ -105,7 +108,7 @@ describe("a schedule", () => {
     expect(jobs.states("tick")).toEqual(["1 running"]);
   });
 
-  test("whose clock is set back does not run a tick twice", () => {
+  test("a scheduled time does not run twice when the clock is set back", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.pass(30_000);
@@ -116,7 +119,7 @@ describe("a schedule", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded"]);
   });
 
-  test("whose clock is set back while it is suspended does not run a tick twice, and is not stuck by a clock that was wrong by years", () => {
+  test("a clock set back while a job is suspended repeats no run, and a step back of days does not block the schedule", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.pass(30_000);
@@ -133,7 +136,7 @@ describe("a schedule", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("runs each tick at most once, and one within the deadline at least once, however the plan is interrupted", () => {
+  test("each scheduled time is run or counted as missed exactly once, however planning is interrupted", () => {
     const pauses = fc.array(fc.integer({ min: 1, max: 400_000 }), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(pauses, fc.constantFrom("allow", "replace"), (waits, overlap) => {
@@ -142,7 +145,7 @@ describe("a schedule", () => {
         const startMs = jobs.nowMs;
         for (const wait of waits) {
           jobs.nowMs += wait;
-          // a coordinator that is killed after any commit goes on from what is stored: each plan is one commit
+          // Each plan is one commit. A coordinator that is killed after any commit continues from the stored state.
           for (let passes = wait % 3; passes > 0; passes--) jobs.plan();
         }
         jobs.rest();

@@ -1,11 +1,12 @@
-// A service of three on three nodes, and a node that it finds no room on: what the tests of changes begin with.
+// Provides fixtures for rollout tests: a service with three replicas on three nodes, and a placement constraint that
+// none of the nodes meets.
 
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 
 export const one = { kind: "replicated", replicas: 1 } as const;
 export const three = { kind: "replicated", replicas: 3 } as const;
 
-/** No node has such a disk until one comes with it. */
+/** No node meets this constraint until a test adds one with the label. */
 export const ON_SSD = {
   constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }],
   spreadOver: [],

@@ -1,4 +1,5 @@
-// Updates that stop the old task first: its replacement is prepared before that. Each slot has one running task at most.
+// Tests stop-first updates, in which the replacement is prepared before the old task stops. Each slot has at most one
+// running task.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
@@ -27,8 +28,8 @@ function update(world: WorldModel, mode: typeof one | typeof three, policy = STO
   world.deploy("web", mode, template({ image: "web:v2" }), policy);
 }
 
-describe("an update that stops the old task first", () => {
-  test("keeps it until the new one is prepared, and starts the new one once it has stopped", () => {
+describe("stop-first updates", () => {
+  test("a stop-first update keeps the old task until the new one is prepared, and starts the new one after the old has stopped", () => {
     const world = oneOnOneNode();
     update(world, one);
     world.rest();
@@ -38,7 +39,7 @@ describe("an update that stops the old task first", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("stops nothing for an image that does not exist, leaves nothing behind, and says why it failed", () => {
+  test("a stop-first update to a missing image stops no task, leaves no new task behind, and reports why it failed", () => {
     const world = running();
     const before = world.running("web").map(({ id }) => id);
     world.missing.add("web:v2");
@@ -50,7 +51,7 @@ describe("an update that stops the old task first", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("goes back without touching old tasks if its policy says so", () => {
+  test("a stop-first update to a missing image rolls back without touching the old tasks if its failure action is rollback", () => {
     const world = running();
     const before = world.running("web").map(({ id }) => id);
     world.missing.add("web:v2");
@@ -61,7 +62,7 @@ describe("an update that stops the old task first", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("has the next task prepared while one is replaced, and no more of them than may change at once", () => {
+  test("a stop-first update prepares the next task while one is being replaced, within the limit of its parallelism", () => {
     const world = running();
     update(world, three);
     let atOnce = 0;
@@ -75,7 +76,7 @@ describe("an update that stops the old task first", () => {
     expect(versions(world)).toEqual([2, 2, 2]);
   });
 
-  test("that is taken back while a task is prepared stops nothing", () => {
+  test("a stop-first update that is reverted while a task is prepared stops no running task", () => {
     const world = oneOnOneNode();
     const before = world.running("web").map(({ id }) => id);
     update(world, one);
@@ -86,7 +87,7 @@ describe("an update that stops the old task first", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("that somebody pauses keeps what is prepared, stops nothing, and goes on from there", () => {
+  test("a paused stop-first update keeps its prepared task, stops nothing, and continues when it is resumed", () => {
     const world = oneOnOneNode();
     update(world, one);
     world.rest();
@@ -99,7 +100,7 @@ describe("an update that stops the old task first", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("prepares in the place of the old task what needs all of its memory, its port and its volume", () => {
+  test("a stop-first update prepares the new task on the old task's node, even if it needs the same memory, port and volume", () => {
     const reservations = { cpus: 3, memoryBytes: 6_000_000_000, generic: {} };
     const limits = { cpus: 0, memoryBytes: 0, pids: 0 };
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
@@ -120,7 +121,7 @@ describe("an update that stops the old task first", () => {
     expect(world.running("other")).toEqual([]);
   });
 
-  test("prepares elsewhere if the node is lost meanwhile", () => {
+  test("a stop-first update prepares the task on another node if the first node is lost", () => {
     const world = running(one);
     world.availability(asId("n1"), "pause");
     update(world, one);
@@ -134,7 +135,7 @@ describe("an update that stops the old task first", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("starts what is prepared when the old task's node is lost", () => {
+  test("a prepared task starts when the node of the old task is lost", () => {
     const world = running(one);
     const [old] = world.running("web");
     world.availability(old?.nodeId ?? asId("n1"), "pause");
@@ -147,7 +148,7 @@ describe("an update that stops the old task first", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("lets the agent start the new task by itself, if both tasks are on its node", () => {
+  test("the agent starts a prepared task without the coordinator if the old task is on the same node", () => {
     const world = oneOnOneNode();
     const [old] = world.running("web");
     update(world, one);
@@ -160,7 +161,7 @@ describe("an update that stops the old task first", () => {
       onlyPrepare: true,
       after: [old?.id],
     });
-    // the coordinator plans no more
+    // The agents continue without further planning by the coordinator.
     for (let round = 0; round < 3; round += 1) world.agents();
     expect(versions(world)).toEqual([2]);
     world.run(12_000);
@@ -168,7 +169,7 @@ describe("an update that stops the old task first", () => {
     expect([now?.onlyPrepare, now?.startsAfter, now?.waiting]).toEqual([undefined, undefined, undefined]);
   });
 
-  test("keeps to the parallelism when a newer update replaces a prepared task that is about to start", () => {
+  test("the parallelism is respected when a newer update replaces a prepared task that is about to start", () => {
     const world = new WorldModel();
     const node = world.node("n1");
     world.deploy("web", three, template());
@@ -181,7 +182,7 @@ describe("an update that stops the old task first", () => {
     world.agents();
     world.rest();
     expect(prepared(world).filter(({ startsAfter }) => startsAfter !== undefined)).toHaveLength(1);
-    // no node takes the new tasks yet, so they wait beside the old ones
+    // No node accepts the new tasks yet, so they wait while the old ones run.
     world.availability(node, "pause");
     update(world, three);
     world.rest();
@@ -192,7 +193,7 @@ describe("an update that stops the old task first", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("asks the coordinator for the start if the new task is on another node", () => {
+  test("the coordinator starts a prepared task if the old task is on another node", () => {
     const world = running(one);
     world.availability(world.running("web")[0]?.nodeId ?? expect.fail("no node"), "pause");
     update(world, one);
@@ -202,7 +203,7 @@ describe("an update that stops the old task first", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("asks no agent of before to prepare: it would start both", () => {
+  test("a stop-first update prepares no task on an old agent, which would run both tasks", () => {
     const world = oneOnOneNode();
     world.hasOldAgent(asId("n1"));
     update(world, one);
@@ -214,8 +215,8 @@ describe("an update that stops the old task first", () => {
   });
 });
 
-describe("the last task that serves", () => {
-  /** The update has stopped the old task, and its node has not heard of it. */
+describe("the last serving task", () => {
+  /** Returns the state in which the update has decided to stop the old task, but its node has not been notified yet. */
   function stopping(drainMs?: number): { readonly world: WorldModel; readonly old: Task } {
     const world = oneOnOneNode();
     const version = world.state.serviceVersion.get("web/1") ?? expect.fail("no version");
@@ -230,7 +231,7 @@ describe("the last task that serves", () => {
     return { world, old: world.state.task.get(before?.id ?? "") ?? expect.fail("no old task") };
   }
 
-  test("stays in the routes until it has stopped, and waits for no open connection", () => {
+  test("the last serving task stays in the routes until it has stopped, and does not wait for open connections", () => {
     const { world, old } = stopping();
     expect(old).toMatchObject({ desired: "shutdown", isLastServing: true });
     expect(standingsOf(world.state, [old], false)).toEqual(["in"]);
@@ -239,7 +240,7 @@ describe("the last task that serves", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("waits for its connections if the file gives it a time for that", () => {
+  test("the last serving task leaves the routes and waits for its connections if a drain time is configured", () => {
     const { world, old } = stopping(5_000);
     expect(old.withdrawal).toBeDefined();
     expect(standingsOf(world.state, [old], false)).toEqual(["out"]);
@@ -247,7 +248,7 @@ describe("the last task that serves", () => {
   });
 });
 
-test("tasks of which none ever worked are replaced all at once", () => {
+test("an update replaces all tasks at once if none of them ever worked", () => {
   const world = new WorldModel();
   for (const name of ["n1", "n2", "n3"]) world.node(name);
   world.broken.add("web:v1");

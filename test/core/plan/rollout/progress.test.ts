@@ -1,11 +1,12 @@
-// Pauses by hand, the progress deadline, and parallelism in percent. Each test ends with a plan that has nothing left to do.
+// Tests manual pauses of a rollout, the progress deadline, and parallelism as a percentage. Most tests end by checking
+// that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
 import { template } from "../../../fakes/world-model.ts";
 import { CANARY, expectAtRest, four, GREEN, of, rollout, running, trying } from "./trying.ts";
 
-describe("a rollout that somebody pauses", () => {
-  test("begins nothing more, counts no time, and goes on where it was", () => {
+describe("manually paused rollouts", () => {
+  test("a paused rollout starts no more updates, stops its timers, and continues when it is resumed", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(2_000);
@@ -22,7 +23,7 @@ describe("a rollout that somebody pauses", () => {
     expectAtRest(world);
   });
 
-  test("keeps an old set for as long as was asked, the pause apart", () => {
+  test("paused time does not count towards how long a blue-green rollout keeps the old tasks", () => {
     const world = trying(GREEN);
     world.wish("web", "pause");
     world.run(200_000);
@@ -35,7 +36,7 @@ describe("a rollout that somebody pauses", () => {
     expectAtRest(world);
   });
 
-  test("while canaries are tried does not promote them, and the wait begins anew", () => {
+  test("a paused rollout does not promote its canaries, and their hold time restarts when it is resumed", () => {
     const world = trying({ ...CANARY, holdMs: 20_000 });
     world.run(10_000);
     world.wish("web", "pause");
@@ -51,8 +52,8 @@ describe("a rollout that somebody pauses", () => {
   });
 });
 
-describe("a rollout without progress", () => {
-  test("ends by its deadline and says for what it waited", () => {
+describe("progress deadline", () => {
+  test("a rollout that exceeds its progress deadline pauses and reports what it waited for", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(1_500);
@@ -65,7 +66,7 @@ describe("a rollout without progress", () => {
     });
   });
 
-  test("goes back by itself where its policy says so, on trial too", () => {
+  test("a canary or blue-green rollout that exceeds its progress deadline rolls back if its failure action is rollback", () => {
     for (const strategy of [CANARY, GREEN]) {
       const world = running();
       const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
@@ -82,7 +83,7 @@ describe("a rollout without progress", () => {
     }
   });
 
-  test("that is told to go on gets all of its time again", () => {
+  test("a resumed rollout gets its full progress deadline again", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(1_500);
@@ -97,7 +98,7 @@ describe("a rollout without progress", () => {
     expect(rollout(world).state).toBe("paused");
   });
 
-  test("that something else holds up longer than its deadline has all of its time once it may go on", () => {
+  test("time spent waiting for a dependency does not count towards a rollout's progress deadline", () => {
     const world = running();
     const dependsOn = [{ service: "db", condition: "service_healthy", required: true, restart: false }] as const;
     world.deploy("db", { kind: "replicated", replicas: 1 }, template({ image: "db:1" }));
@@ -112,7 +113,7 @@ describe("a rollout without progress", () => {
     expectAtRest(world);
   });
 
-  test("on trial has all of its time again when its policy is changed", () => {
+  test("a rollout in its canary phase gets its full progress deadline again when its update policy changes", () => {
     const world = running();
     const update = { strategy: CANARY, progressDeadlineMs: 30_000 } as const;
     world.deploy("web", four, template({ image: "web:v2" }), update);
@@ -131,7 +132,7 @@ describe("a rollout without progress", () => {
     expect(rollout(world).state).toBe("paused");
   });
 
-  test("waits for nothing while its canaries are healthy, however long nobody promotes them", () => {
+  test("the progress deadline does not apply while healthy canaries wait for promotion", () => {
     const world = trying(CANARY, { progressDeadlineMs: 30_000 });
     world.run(120_000);
     expect(rollout(world).state).toBe("trial");
@@ -139,8 +140,8 @@ describe("a rollout without progress", () => {
   });
 });
 
-describe("parallelism in percent", () => {
-  test("changes that part of the tasks at once, rounded down, and one at least", () => {
+describe("parallelism as a percentage", () => {
+  test("a percentage parallelism updates that share of the tasks at once, rounded down but at least one", () => {
     const world = running();
     world.scale("web", 10);
     world.run(5_000);

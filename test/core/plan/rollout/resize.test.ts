@@ -1,4 +1,5 @@
-// A change of limits and reservations alone: in place where node and engine have room for it, as any other update where not.
+// Tests updates that only change limits and reservations. They are applied in place if the node has capacity and the
+// engine accepts them; otherwise the task is replaced.
 
 import { describe, expect, test } from "vitest";
 import type { ResourceSpec, TaskTemplate } from "../../../../src/core/model/service-spec.ts";
@@ -30,8 +31,8 @@ function ids(world: WorldModel): readonly string[] {
     .sort();
 }
 
-describe("a change of limits", () => {
-  test("keeps every task, one at a time, and ends as any other update", () => {
+describe("in-place changes of resource limits", () => {
+  test("a change of resource limits is applied in place, one task at a time, and completes like any other update", () => {
     const world = running(sized(0.5, 1_000), 3);
     const before = ids(world);
     world.deploy("web", replicated(3), sized(1, 2_000));
@@ -46,7 +47,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("goes back in place too", () => {
+  test("a rollback of a change of resource limits is also applied in place", () => {
     const world = running(sized(0.5));
     const before = ids(world);
     world.deploy("web", replicated(2), sized(1));
@@ -61,7 +62,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("that its node has no room for moves the task, as an update does", () => {
+  test("a task is replaced on another node if its own node has no capacity for a larger reservation", () => {
     const world = nodes(2);
     world.deploy("base", replicated(2), sized(0, 0, 2, "base:1"));
     world.deploy("web", replicated(2), sized(0.5, 0, 1));
@@ -77,7 +78,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("never reserves more on a node than there is, though several of its tasks grow at once", () => {
+  test("in-place resizing never overcommits a node, even if several of its tasks grow at once", () => {
     const world = nodes(1);
     world.deploy("web", replicated(4), sized(0.5, 0, 0.9), { parallelism: 0 });
     world.run(15_000);
@@ -92,7 +93,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("to less gives its room away only once the container has it", () => {
+  test("a reduced reservation frees capacity only after it has been applied to the container", () => {
     const world = nodes(1);
     world.deploy("web", replicated(1), sized(0.5, 0, 3));
     world.run(15_000);
@@ -107,7 +108,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("that the engine refuses is made by a new task, within the policy", () => {
+  test("a change of limits that the engine rejects is applied by replacing the task", () => {
     const world = running(sized(0.5), 2);
     world.rigid.add("web:v1");
     const before = ids(world);
@@ -121,7 +122,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("that a task does not bear pauses the update; what failed before it does not count", () => {
+  test("a task that fails after its limits changed pauses the update, but earlier failures do not count", () => {
     const world = running(sized(0.5, 1_000), 3);
     for (const task of world.live("web")) world.status(task.id, { attempt: 2, healthy: true });
     world.deploy("web", replicated(3), sized(0.5, 10));
@@ -143,7 +144,7 @@ describe("a change of limits", () => {
     expectRest(world);
   });
 
-  test("with another image is no change in place, nor is a limit that goes away", () => {
+  test("a task cannot be resized in place if its image changes, a limit is removed, or it has a CPU quota", () => {
     expect(canResize(sized(0.5), sized(1))).toBe(true);
     expect(canResize(sized(0), sized(1))).toBe(true);
     expect(canResize(sized(1), sized(0))).toBe(false);

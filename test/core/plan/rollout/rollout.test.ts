@@ -1,4 +1,5 @@
-// What a rollout does when things do not go as planned; each test ends with a plan that has nothing left to do.
+// Tests rollouts when tasks fail, fit on no node, or lose their node. Each test ends by checking that planning again
+// changes nothing.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
@@ -11,14 +12,14 @@ function stateOf(world: WorldModel): string | undefined {
 }
 
 describe("a first deploy", () => {
-  test("has no update status, and becomes stable once watched", () => {
+  test("a first deploy has no update status, and its version becomes stable after the monitor period", () => {
     const world = running();
     expect(updateStatusOf(world.state.rollout.get("web"))).toBeUndefined();
     expect(world.state.serviceVersion.get("web/1")?.stable).toBe(true);
     expect(world.plan()).toEqual([]);
   });
 
-  test("of a broken image keeps trying and becomes healthy once the image is mended", () => {
+  test("a first deploy of a broken image keeps retrying and completes once the image is fixed", () => {
     const world = new WorldModel();
     world.node("n1");
     world.broken.add("web:v1");
@@ -33,7 +34,7 @@ describe("a first deploy", () => {
 });
 
 describe("a failed version", () => {
-  test("gets no further task: a slot that must be filled while paused gets the version from before", () => {
+  test("a failed version gets no more tasks, so slots are refilled with the previous version while the rollout is paused", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 2 });
     world.rest();
@@ -47,7 +48,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("is left behind by a drained node too, without flapping", () => {
+  test("the task of a failed version leaves a drained node without flapping", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }));
     world.run(1_000);
@@ -61,7 +62,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("goes back to the last stable version, not to one that was never stable", () => {
+  test("an automatic rollback returns to the last stable version and skips versions that were never stable", () => {
     const world = running();
     for (const image of ["web:v2", "web:v3"]) world.broken.add(image);
     world.deploy("web", three, template({ image: "web:v2" }));
@@ -85,7 +86,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a reboot while a new version is watched is no failure of it", () => {
+  test("a host reboot during the monitor period does not count as a failure of the new version", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { failureAction: "rollback", parallelism: 0 });
     world.run(4_000);
@@ -100,7 +101,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a service made anew by force has nothing better to go back to: it pauses", () => {
+  test("a forced restart that fails pauses, because there is no other version to roll back to", () => {
     const world = running();
     const service = world.state.service.get("web");
     if (service === undefined) expect.fail("no service");
@@ -117,8 +118,8 @@ describe("a failed version", () => {
   });
 });
 
-describe("failures that the policy bears", () => {
-  test("do not hold up the rest, and the rollout ends", () => {
+describe("failures that the update policy tolerates", () => {
+  test("task failures below max_failure_ratio do not block a rollout from completing", () => {
     const world = running({ kind: "replicated", replicas: 4 });
     world.deploy("web", { kind: "replicated", replicas: 4 }, template({ image: "web:v2" }), { maxFailureRatio: 0.3 });
     world.run(1_500);
@@ -131,7 +132,7 @@ describe("failures that the policy bears", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("failure action continue goes through all of them and says how many are not healthy", () => {
+  test("with the failure action continue, a rollout updates all tasks and reports how many are not healthy", () => {
     const world = running();
     world.broken.add("web:v2");
     world.deploy("web", three, template({ image: "web:v2" }), { failureAction: "continue" });
@@ -143,8 +144,8 @@ describe("failures that the policy bears", () => {
   });
 });
 
-describe("what a rollout does not break", () => {
-  test("a version that fits nowhere stops nothing, and goes on once it fits", () => {
+describe("availability during a rollout", () => {
+  test("an update that fits on no node stops no task, and continues once a node is eligible", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2", placement: ON_SSD }));
     world.run(10_000, () => expect(world.running("web").length).toBe(3));
@@ -156,7 +157,7 @@ describe("what a rollout does not break", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("an update leaves the service spread as evenly as it found it", () => {
+  test("an update keeps a service evenly spread over the nodes", () => {
     for (const order of ["start-first", "stop-first"] as const) {
       const world = running();
       world.deploy("web", three, template({ image: "web:v2" }), { order });
@@ -167,7 +168,7 @@ describe("what a rollout does not break", () => {
     }
   });
 
-  test("unhealthy tasks are replaced first, and no healthy one is stopped while too few are left", () => {
+  test("an update replaces unhealthy tasks first and stops no healthy task while too few are healthy", () => {
     const world = running();
     const [sick] = world.running("web");
     if (sick === undefined) expect.fail("no task");
@@ -185,7 +186,7 @@ describe("what a rollout does not break", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new change in the middle of a rollout takes over from it", () => {
+  test("a new update supersedes a rollout in progress", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }));
     world.run(2_000);
@@ -197,8 +198,8 @@ describe("what a rollout does not break", () => {
   });
 });
 
-describe("nodes that were away", () => {
-  test("a global service does not wait for a node that is down, and updates it when it is back", () => {
+describe("lost nodes during a rollout", () => {
+  test("an update of a global service does not wait for a lost node, and updates its task when it returns", () => {
     const world = running({ kind: "global" });
     world.lose(asId("n2"));
     world.deploy("web", { kind: "global" }, template({ image: "web:v2" }));
@@ -210,7 +211,7 @@ describe("nodes that were away", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("an original of an older version goes when it comes back, however short its replacement has been there", () => {
+  test("an outdated task on a returning node is stopped, however briefly its replacement has been running", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 0 });
     world.lose(asId("n2"));
@@ -222,8 +223,8 @@ describe("nodes that were away", () => {
   });
 });
 
-describe("a task that fails beside the one it replaces", () => {
-  test("holds up nobody when the policy bears it: the others change, and the rollout ends", () => {
+describe("a new task that fails in a start-first update", () => {
+  test("with the failure action continue, a failing start-first task leaves its old task running and the rollout completes", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), {
       order: "start-first",
@@ -241,8 +242,8 @@ describe("a task that fails beside the one it replaces", () => {
   });
 });
 
-describe("slots that wait for another task of a failed older version", () => {
-  test("are reached by the next change all the same, though one of them is always empty", () => {
+describe("slots in restart backoff", () => {
+  test("an update also fills empty slots that are waiting out the restart backoff of a failed version", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.broken.add("web:v1");

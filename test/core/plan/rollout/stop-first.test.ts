@@ -1,11 +1,12 @@
-// A change that stops the old task first, by its policy, for a port of the host or for a volume that one task at a time may write to.
+// Tests updates that stop the old task first, because of the update policy, a host port, or a volume that only one task
+// may write to.
 
 import { describe, expect, test } from "vitest";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { ON_SSD, one, running, versions } from "./changing.ts";
 
-describe("a change that stops the old task first and found no node", () => {
-  /** A service whose new task no node takes. */
+describe("a stop-first update whose new task fits on no node", () => {
+  /** Returns a cluster with a service whose new task fits on no node. */
   function waiting(): WorldModel {
     const world = running();
     world.deploy("queue", one, template());
@@ -15,7 +16,7 @@ describe("a change that stops the old task first and found no node", () => {
     return world;
   }
 
-  test("starts no new one beside it, though room comes where none was", () => {
+  test("a waiting stop-first update never runs both tasks at once when an eligible node joins", () => {
     const world = waiting();
     world.node("n4", { disk: "ssd" });
     world.run(20_000, () => expect(world.running("queue").length).toBeLessThanOrEqual(1));
@@ -23,7 +24,7 @@ describe("a change that stops the old task first and found no node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("begins nothing while somebody has paused it, also when room comes", () => {
+  test("a paused stop-first update starts nothing when an eligible node joins, until it is resumed", () => {
     const world = waiting();
     const old = world.running("queue").map((task) => task.id);
     world.wish("queue", "pause");
@@ -39,7 +40,7 @@ describe("a change that stops the old task first and found no node", () => {
   });
 });
 
-test("fixed host ports are handed over: the old task stops first even when the new one should start first", () => {
+test("with a fixed host port, an update stops the old task first even if its order is start-first", () => {
   const world = new WorldModel();
   world.node("n1");
   const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
@@ -51,8 +52,8 @@ test("fixed host ports are handed over: the old task stops first even when the n
   expect(world.plan()).toEqual([]);
 });
 
-describe("a change of a writer", () => {
-  test("whose node takes nothing says why it waits, and says it anew when that changes", () => {
+describe("updates of a task that writes to a volume", () => {
+  test("an update that waits for its volume's node reports the reason, and updates it when the node's state changes", () => {
     const world = new WorldModel();
     const home = world.node("n1");
     world.node("n2");
@@ -74,7 +75,7 @@ describe("a change of a writer", () => {
     expect(world.running("store").map(({ specVersion }) => specVersion)).toEqual([2]);
   });
 
-  test("that is taken back while its first task still stops starts no second writer, though the one between was never placed", () => {
+  test("reverting an update while the old task is still stopping starts no second writer on the volume", () => {
     const world = new WorldModel();
     world.hasOldAgent(world.node("n1"));
     world.volume("data");
@@ -92,7 +93,7 @@ describe("a change of a writer", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("waits for the old task, which a record of an older version learns with the next plan", () => {
+  test("a task record from an older release gets its missing waitsFor field in the next plan", () => {
     const world = new WorldModel();
     world.hasOldAgent(world.node("n1"));
     world.volume("data");
@@ -109,7 +110,7 @@ describe("a change of a writer", () => {
     expect(world.state.task.get(next.id)).toEqual(next);
   });
 
-  test("that overtakes one which found no node waits for the writer that starts beside the one that was never placed", () => {
+  test("an update that supersedes an unplaced one waits for the original volume writer to stop", () => {
     const world = new WorldModel();
     world.hasOldAgent(world.node("n1"));
     world.volume("data");

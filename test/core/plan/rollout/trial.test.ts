@@ -1,4 +1,5 @@
-// Changes whose new tasks are tried beside the old ones: canaries and blue-green. Each test ends with a plan that has nothing left to do.
+// Tests canary and blue-green updates, whose new tasks run next to the old ones before they are promoted. Most tests
+// end by checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
@@ -6,7 +7,7 @@ import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { CANARY, expectAtRest, four, GREEN, ids, of, rollout, running, trying, weights } from "./trying.ts";
 
 describe("canaries", () => {
-  test("run beside the old tasks, with the weight that was asked for, until somebody promotes them", () => {
+  test("canaries run next to the old tasks with the configured weight until a user promotes them", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: CANARY });
@@ -27,7 +28,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("are promoted by themselves once they have been healthy for the time that was asked for", () => {
+  test("canaries are promoted automatically after they have been healthy for their hold time", () => {
     const world = trying({ ...CANARY, holdMs: 20_000 });
     const sinceMs = rollout(world).healthySinceMs ?? expect.fail("not healthy");
     world.run(sinceMs + 20_000 - world.nowMs - 500);
@@ -37,7 +38,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("that are not healthy all the time begin their wait anew", () => {
+  test("the hold time of canaries restarts when they stop being healthy", () => {
     const world = trying({ ...CANARY, holdMs: 20_000 });
     world.run(15_000);
     const [canary] = of(world, 2);
@@ -56,7 +57,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("that fail send the service back by itself, and no old task is touched", () => {
+  test("failing canaries trigger an automatic rollback that touches no old task", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.broken.add("web:v2");
@@ -68,7 +69,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("that fail pause the rollout where that is asked for, and are made no more", () => {
+  test("with the failure action pause, failing canaries pause the rollout and are not recreated until it is resumed", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.broken.add("web:v2");
@@ -87,7 +88,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("are given up without a new task when somebody goes back", () => {
+  test("a manual rollback removes the canaries without creating any task", () => {
     const world = trying(CANARY);
     const before = ids(of(world, 1));
     const told = world.told.length;
@@ -99,7 +100,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("of a change that another takes over from go, and the next one tries its own beside the same old tasks", () => {
+  test("a newer update replaces the canaries with its own and keeps the same old tasks", () => {
     const world = trying(CANARY);
     const before = ids(of(world, 1));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: CANARY });
@@ -111,7 +112,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("stay on trial when a change in between leaves the tasks as they are, and go on in batches when it drops the trial", () => {
+  test("canaries are kept when only their weight changes, and the update continues as a rolling update when the strategy is removed", () => {
     const world = trying(CANARY);
     const canaries = ids(of(world, 2));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: { ...CANARY, weight: 50 } });
@@ -127,7 +128,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("a slot that is added or whose node is lost while they are tried gets the old version", () => {
+  test("during the canary phase, added slots and slots of a lost node get the old version", () => {
     const world = trying(CANARY);
     world.scale("web", 6);
     world.run(3_000);
@@ -140,7 +141,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("move off a draining node like any task", () => {
+  test("canaries move off a draining node like any other task", () => {
     const world = trying(CANARY);
     const [canary] = of(world, 2);
     if (canary?.nodeId === undefined) expect.fail("no canary");
@@ -152,7 +153,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("of a service on every node run beside the old task of some nodes", () => {
+  test("canaries of a global service run next to the old task on some of the nodes", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.deploy("web", { kind: "global" }, template());
@@ -167,7 +168,7 @@ describe("canaries", () => {
     expectAtRest(world);
   });
 
-  test("are not for a first deploy, a rollback, or a service made anew by force", () => {
+  test("a first deploy and a forced restart skip the canary phase", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", four, template(), { strategy: CANARY });
@@ -181,8 +182,8 @@ describe("canaries", () => {
   });
 });
 
-describe("a blue-green change", () => {
-  test("whose old set was kept for longer than its deadline has all of that time to get on", () => {
+describe("blue-green updates", () => {
+  test("the time in which a blue-green update keeps the old tasks does not count towards its progress deadline", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;
@@ -192,7 +193,7 @@ describe("a blue-green change", () => {
     world.run(3_000);
     expect(rollout(world).state).toBe("switched");
     world.run(50_000);
-    // the new one's node is gone just before the old one goes, and no other takes it
+    // The new task's node is lost just before the old task is removed, and no other node is eligible.
     const home = of(world, 2)[0]?.nodeId ?? expect.fail("it is on no node");
     const others = (["n1", "n2", "n3"] as const).map((name) => asId<"node">(name)).filter((id) => id !== home);
     for (const id of others) world.availability(id, "pause");
@@ -204,7 +205,7 @@ describe("a blue-green change", () => {
     expect(rollout(world)).toMatchObject({ state: "completed", message: "the new version is stable" });
   });
 
-  test("starts a whole set that gets nothing, switches at once, keeps the old one for a while, and ends", () => {
+  test("a blue-green update starts a full set of tasks without traffic, switches all at once, and removes the old tasks after a delay", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: GREEN });
@@ -227,7 +228,7 @@ describe("a blue-green change", () => {
     expectAtRest(world);
   });
 
-  test("goes back at once while the old set is kept, by hand or by a failure, and starts nothing", () => {
+  test("while the old tasks are kept, a manual or automatic blue-green rollback switches back immediately and starts no task", () => {
     for (const isByHand of [true, false]) {
       const world = running();
       const before = ids(world.live("web"));
@@ -249,7 +250,7 @@ describe("a blue-green change", () => {
     }
   });
 
-  test("that has no room says so, keeps the old set as it is, and ends by its deadline", () => {
+  test("a blue-green update without enough capacity reports why, keeps the old tasks, and pauses at its progress deadline", () => {
     const resources = {
       limits: { cpus: 0, memoryBytes: 0, pids: 0 },
       reservations: { cpus: 2, memoryBytes: 0, generic: {} },
@@ -272,7 +273,7 @@ describe("a blue-green change", () => {
     expectAtRest(world);
   });
 
-  test("does not switch while one of the new set is not healthy", () => {
+  test("a blue-green update does not switch while one of the new tasks is not healthy", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: GREEN });
     world.rest();
@@ -286,7 +287,7 @@ describe("a blue-green change", () => {
     expect(rollout(world).state).toBe("switched");
   });
 
-  test("that waits to be promoted does so before it switches, and a second request lets the old set go", () => {
+  test("with manual promotion, the first promote switches a blue-green update and the second removes the old tasks", () => {
     const world = trying({ kind: "blue-green", keepMs: 3_600_000 });
     world.run(20_000);
     expect(rollout(world).state).toBe("trial");
@@ -299,7 +300,7 @@ describe("a blue-green change", () => {
     expectAtRest(world);
   });
 
-  test("that another change takes over from after the switch stays what serves, and the oldest set goes", () => {
+  test("when a blue-green update is superseded after its switch, its tasks keep serving and the oldest tasks are removed", () => {
     const world = trying(GREEN);
     const green = ids(of(world, 2));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: GREEN });

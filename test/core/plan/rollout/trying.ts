@@ -1,4 +1,5 @@
-// A service of four on three nodes, with a second version on trial: what the tests of rollouts begin with.
+// Provides fixtures for canary and blue-green tests: a service with four replicas on three nodes, and a second version
+// that runs next to it.
 
 import { expect } from "vitest";
 import type { Task } from "../../../../src/core/model/records.ts";
@@ -18,7 +19,7 @@ export function running(): WorldModel {
   return world;
 }
 
-/** A second version on trial; time goes on until its tasks are healthy. */
+/** Deploys a second version with the given strategy, and advances time until its tasks are healthy. */
 export function trying(strategy: UpdateStrategy, update: Partial<UpdatePolicy> = {}): WorldModel {
   const world = running();
   world.deploy("web", four, template({ image: "web:v2" }), { strategy, ...update });
@@ -34,7 +35,7 @@ export function of(world: WorldModel, version: number): readonly Task[] {
   return world.live("web").filter((task) => task.specVersion === version);
 }
 
-/** Ids of the tasks that were there before. */
+/** Returns the IDs of the tasks, sorted. */
 export function ids(tasks: readonly Task[]): readonly string[] {
   return tasks.map((task) => task.id as string).sort();
 }

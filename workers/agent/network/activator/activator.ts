@@ -1,6 +1,6 @@
-// The way to services that are asleep: a listener for each of their ports at the gateway of the node's own bridge. What comes is held, the coordinator
-// is told, and once the routes have an endpoint each connection is joined to one, some at a time. Nothing is decided here about who may call:
-// the doors lead only those here who may.
+// Accepts connections for services that are asleep (scaled to zero), with one listener per service port on the gateway
+// address of the node's bridge. It holds each connection, notifies the coordinator, and proxies the connections in
+// batches once the service has an endpoint. It does no access control: the firewall sends only permitted clients here.
 
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
@@ -11,17 +11,17 @@ import type { Activation, NetworkView } from "../../../../src/ports/node-network
 import { chosenFrom } from "../firewall/balance.ts";
 import { gatewayOf } from "../firewall/facts.ts";
 
-/** A caller that has said nothing for so long and is still there waits for the service to speak first. */
+/** A client that stays connected this long without sending data is assumed to wait for the server to send first. */
 const MEANT_AFTER_MS = 100;
-/** Longer nobody is held: by then something is wrong that davit ps names. */
+/** The longest time a connection is held. By then the service has a problem, which `davit ps` shows. */
 const HOLD_MS = 60_000;
-/** Held connections of one service on one node. */
+/** Limit on held connections per service on one node. */
 const MAX_HELD = 512;
-/** Connections of one service that are let go before the first of them is answered. */
+/** Limit on connections per service that were passed to an endpoint and have no response yet. */
 const AT_ONCE = 32;
-/** One that is not answered makes room after this. */
+/** After this time, a connection without a response no longer counts towards that limit. */
 const ANSWER_MS = 1_000;
-/** Endpoints that one connection tries. */
+/** How many endpoints are tried for one connection. */
 const MAX_TRIES = 3;
 const AGAIN_MS = 1_000;
 
@@ -30,11 +30,11 @@ export type ActivatorContext = {
   readonly log: Log;
 };
 
-/** What it tells its owner. */
+/** Callbacks from the activator to its owner. */
 export type ActivatorEvents = {
-  /** There are other doors than before. */
+  /** Called when the set of listening ports has changed. */
   readonly onDoors: () => void;
-  /** Connections wait for these; said again every second for as long as they do. */
+  /** Called with the services that have waiting connections. Repeated every second while any are waiting. */
   readonly onWaiting: (services: readonly ServiceId[]) => void;
 };
 
@@ -52,7 +52,7 @@ export class Activator {
     this.#events = events;
   }
 
-  /** Makes listeners and endpoints match; says which doors are open, by service. */
+  /** Updates listeners and endpoints to match the view. Returns the listening address and ports of each service. */
   follow(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     const address = gatewayOf(view.node.subnet);
     const wanted = new Map(
@@ -73,7 +73,7 @@ export class Activator {
     return new Map([...this.#services].map(([id, sleeper]) => [id, { address, ports: sleeper.doors }]));
   }
 
-  /** Services with connections that are held or passed on here. */
+  /** The services that have held or proxied connections on this node. */
   get active(): readonly ServiceId[] {
     return [...this.#services].filter(([, sleeper]) => sleeper.isInUse).map(([id]) => id);
   }
@@ -104,7 +104,9 @@ export class Activator {
 }
 
 type Door = { readonly server: Server; at: number | undefined };
-/** `first`: what it said before it was held. */
+/**
+ * A connection that waits for an endpoint. `firstChunk` is the data that the client sent before the socket was paused.
+ */
 type Held = {
   readonly socket: Socket;
   readonly port: number;
@@ -112,7 +114,7 @@ type Held = {
   readonly timer: Timer;
 };
 
-/** One service that may be asleep. */
+/** Holds and proxies the connections of one service that can scale to zero. */
 class Sleeper {
   readonly address: string;
   readonly #context: ActivatorContext;
@@ -137,7 +139,7 @@ class Sleeper {
     this.#tell = tell;
   }
 
-  /** Where each of its ports is listened for; those that cannot be are left out. */
+  /** Maps each service port to the local port that listens for it. Ports without a bound listener are left out. */
   get doors(): ReadonlyMap<number, number> {
     return new Map([...this.#doors].flatMap(([port, { at }]) => (at === undefined ? [] : [[port, at] as const])));
   }
@@ -175,7 +177,7 @@ class Sleeper {
     this.#doors.set(port, door);
     server.on("error", (error) => {
       this.#context.log.warn("cannot hold connections", { service: this.#name, port, reason: reasonOf(error) });
-      // the next view tries again: after a boot the bridge may not be there yet
+      // The next update retries. After a boot, the bridge may not exist yet.
       if (this.#doors.get(port) === door) this.#doors.delete(port);
     });
     server.listen({ host: this.address, port: 0 }, () => {
@@ -185,7 +187,10 @@ class Sleeper {
     });
   }
 
-  /** Held once it is meant: a look whether somebody listens says nothing and ends. */
+  /**
+   * Holds a connection once it sends data or stays open briefly. A port probe, which connects and closes without data,
+   * does not wake the service.
+   */
   #accept(socket: Socket, port: number): void {
     socket.on("error", () => socket.destroy());
     if (this.#open.size >= MAX_HELD && this.#endpoints.length === 0) return void socket.resetAndDestroy();
@@ -229,7 +234,7 @@ class Sleeper {
     held.socket.resetAndDestroy();
   }
 
-  /** Joins held connections to endpoints, as many as may be let go now. */
+  /** Proxies held connections to endpoints, up to the concurrency limit. */
   #release(): void {
     for (const held of this.#held) {
       if (this.#endpoints.length === 0 || this.#releasing >= AT_ONCE) return;

@@ -1,5 +1,6 @@
-// Tells the coordinator which services that may fall asleep are called on this node: those that connections wait for at once, the others every few
-// seconds. What cannot be found out is told as called: a service that is awake for longer costs little.
+// Reports to the coordinator which scale-to-zero services receive traffic on this node. Services with waiting
+// connections are reported immediately, the others every few seconds. If traffic cannot be measured, all services are
+// reported as active, because staying awake longer costs little.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -16,7 +17,10 @@ export type CallsContext = {
   readonly activator: Activator;
   readonly clock: Clock;
   readonly log: Log;
-  /** Each says which of these services are called, as it sees it: the kernel's doors, the ingress. */
+  /**
+   * Each source (the kernel's firewall rules, the ingress proxy) returns those of the given services for which it has
+   * seen traffic.
+   */
   readonly witnesses: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
 };
 
@@ -37,7 +41,10 @@ export class Calls {
     });
   }
 
-  /** `tell`: to the coordinator, if there is one. `onDoors`: the network parts are to look again. */
+  /**
+   * `report` sends to the coordinator, if it is connected. `onListenersChanged` triggers a reconcile of the network
+   * controllers.
+   */
   begin(tell: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void, onDoors: () => void): void {
     this.#tell = tell;
     this.#context.activator.begin({ onDoors, onWaiting: (waiting) => tell(waiting, []) });

@@ -1,12 +1,12 @@
-// Answers what peers measure: packets that come to the node's mesh address go back as they are, and a TCP connection is told how much of it
-// arrived. For mesh addresses of peers alone, and never much at once.
+// Serves the network measurements of peers on the node's mesh address. It echoes UDP packets, and replies to a TCP
+// stream with the number of bytes received. It serves only the mesh addresses of peers and limits concurrent streams.
 
 import type { Socket } from "bun";
 
 /** UDP and TCP port on each node's mesh address. */
 export const ECHO_PORT = 7_374;
 const MAX_STREAMS = 4;
-/** Nobody measures for longer. */
+/** Socket timeout. No measurement takes longer. */
 const STREAM_SECONDS = 15;
 
 type Stream = { bytes: number };
@@ -17,7 +17,10 @@ export class EchoServer {
   #peers: ReadonlySet<string> = new Set();
   #streams = 0;
 
-  /** Listens at a mesh address, for peers with these; nothing happens when it does already. Rejects with the system's error. */
+  /**
+   * Listens on a mesh address and serves the given peer addresses. If it already listens there, only the peers are
+   * updated. Rejects with the system's error.
+   */
   async listenAt(address: string, peers: ReadonlySet<string>): Promise<void> {
     this.#peers = peers;
     if (this.#address === address) return;

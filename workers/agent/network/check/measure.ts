@@ -1,4 +1,5 @@
-// Measures the way to one peer: packets small and full through the mesh, one TCP connection, the last handshake, and the host outside of it.
+// Measures the connection to one peer: echoes of small and MTU-sized packets through the mesh, TCP throughput, the age
+// of the last WireGuard handshake, and a ping to the host outside the mesh.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/judge-peer.ts";
@@ -12,16 +13,16 @@ const SMALL_BYTES = 64;
 const SMALL_COUNT = 10;
 const FULL_COUNT = 5;
 const BETWEEN_MS = 20;
-/** For the last answers; a first handshake takes a round trip of its own. */
+/** How long to wait for the last echoes. A first handshake adds one round trip. */
 const PATIENCE_MS = 1_500;
 const STREAM_MS = 1_000;
-/** Without an end of it within so long the connection counts as failed. */
+/** The throughput measurement fails if it has not finished within this time. */
 const STREAM_PATIENCE_MS = 8_000;
 const CHUNK = new Uint8Array(64 * 1024);
-/** IPv4's and UDP's own bytes. */
+/** Size of the IPv4 and UDP headers. */
 const HEADER_BYTES = 28;
 
-/** `withStream`: measures throughput too, which takes a second and fills the line. */
+/** `withThroughput` also measures throughput, which takes a second and saturates the link. */
 export async function measurePeer(
   run: HostCommand,
   mesh: MeshRoutes,
@@ -55,7 +56,7 @@ export async function measurePeer(
   };
 }
 
-/** Round trips in milliseconds of those that came back. */
+/** Sends UDP packets to the peer's echo server. Returns the round-trip times of the echoed ones, in milliseconds. */
 async function echo(
   from: string,
   to: string,
@@ -76,7 +77,7 @@ async function echo(
         times.push(performance.now() - at);
         if (times.length === count) resolve();
       },
-      // a packet that is refused or too large is one that did not come back
+      // A rejected or oversized packet counts as lost.
       error() {},
     },
   });
@@ -99,11 +100,14 @@ function trySend(send: () => unknown): void {
   try {
     send();
   } catch {
-    // as if it were lost on the way
+    // A failed send counts as a lost packet.
   }
 }
 
-/** Bits a second of one connection, by what arrived; undefined when it failed. */
+/**
+ * Returns the throughput of one TCP connection in bits per second, based on the bytes that the peer received. Returns
+ * undefined on failure.
+ */
 async function stream(to: string): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>();
   const startedMs = performance.now();
@@ -144,7 +148,7 @@ async function handshakeAgo(run: HostCommand, peer: MeshNode): Promise<number | 
   return at === 0 ? undefined : Math.max(0, Date.now() / 1_000 - at);
 }
 
-/** Undefined where there is no ping to try it with. */
+/** Whether the host responds to ping. Returns undefined if `ping` is not installed. */
 async function pings(run: HostCommand, host: string): Promise<boolean | undefined> {
   const end = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", host]);
   return end.exitCode === 127 ? undefined : end.exitCode === 0;

@@ -1,12 +1,18 @@
-// Docker puts a resolver of its own into each container, at 127.0.0.11, and some programs are set up to ask it (`resolver 127.0.0.11` of nginx). It
-// knows no services, but all containers of the bridge, those of other stacks too. So what is asked there goes to the node's resolver. Pure.
+// Renders nftables rules that redirect queries for Docker's embedded resolver (127.0.0.11) to the node's resolver. Some
+// programs are configured to use that address, such as nginx with `resolver 127.0.0.11`. Docker's resolver cannot
+// resolve services, and it exposes all containers on the bridge, including those of other stacks. Pure.
 
-/** What the rules in a container's own network need: its interface may carry what comes from loopback. */
+/**
+ * The rules need this sysctl in the container's network namespace. It lets eth0 route packets with loopback addresses.
+ */
 export const LOOPBACK_ROUTING = "/proc/sys/net/ipv4/conf/eth0/route_localnet";
 const ENGINE_RESOLVER = "127.0.0.11";
 const TABLE = "ip davit_names";
 
-/** For `nft -f` in a container's network. `resolver`: the address of the node's. Docker's own rules for that address come at priority -100. */
+/**
+ * Returns input for `nft -f` in a container's network namespace. `resolver` is the address of the node's resolver. The
+ * redirect runs before Docker's own rules for 127.0.0.11, which have priority -100.
+ */
 export function renderResolverRules(resolver: string): string {
   return `table ${TABLE}
 delete table ${TABLE}

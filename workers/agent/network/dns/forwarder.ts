@@ -1,5 +1,6 @@
-// Asks the host's own resolvers what is not the cluster's: each question from a socket of its own, whose port nobody can guess, with an end
-// to the wait and to how many are under way. The host's resolv.conf is read anew when it changes, so that split DNS stays as it is there.
+// Forwards DNS queries for names outside the cluster to the host's resolvers. Each query uses its own socket, so its
+// source port cannot be guessed. Queries have a timeout and a concurrency limit. The host's resolv.conf is reloaded
+// when it changes, so the host's split DNS keeps working.
 
 import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
@@ -7,10 +8,13 @@ import type { Clock } from "../../../../src/ports/clock.ts";
 import { failureFor } from "./respond.ts";
 import { nameserversIn } from "./resolv-conf.ts";
 
-/** For one server; then the next is asked. */
+/** Timeout for one server. After it, the next server is tried. */
 const TRY_MS = 1_500;
 const MAX_SERVERS = 3;
-/** Under way in all, and for one asker: a container that floods must not stop the others' names. */
+/**
+ * Limits on pending queries, in total and per client. A container that floods the resolver must not block DNS for the
+ * others.
+ */
 const MAX_UNDER_WAY = 512;
 const MAX_FOR_ONE = 128;
 const RELOOK_MS = 2_000;
@@ -27,7 +31,10 @@ export class Forwarder {
   #lookedAtMs = -Infinity;
   #changedMs = -1;
 
-  /** `path`: the host's resolv.conf. `own`: addresses of davit's own resolvers, which are never asked from here. */
+  /**
+   * `path` is the host's resolv.conf. `ownAddresses` returns the addresses of davit's resolvers, which are never used
+   * as upstream servers.
+   */
   constructor(clock: Clock, path: string, own: () => ReadonlySet<string>, port = DNS_PORT) {
     this.#clock = clock;
     this.#path = path;
@@ -35,7 +42,10 @@ export class Forwarder {
     this.#port = port;
   }
 
-  /** The answer as it came, or a failure in its place; never rejects. `servers`: whom to ask instead of the host's. */
+  /**
+   * Returns the upstream response, or a SERVFAIL response if there is none. Never rejects. `servers` overrides the
+   * host's resolvers.
+   */
   async ask(
     query: Uint8Array,
     asker: string,
@@ -73,13 +83,13 @@ export class Forwarder {
         this.#changedMs = mtimeMs;
       }
     } catch {
-      // the file is being replaced, or gone: what was known goes on
+      // The file is missing or being replaced. Keep the last known servers.
     }
     return this.#servers;
   }
 
   async #askOne(server: string, query: Uint8Array, over: "udp" | "tcp"): Promise<Uint8Array | undefined> {
-    // another number for each question, so that an answer cannot be made up without hearing it
+    // Each query gets a random id, so an attacker who cannot see the query cannot forge the response.
     const sent = Buffer.from(query);
     sent.writeUInt16BE(randomInt(0x10000), 0);
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
@@ -110,7 +120,10 @@ type Ask = (
   fail: () => void,
 ) => Promise<() => void>;
 
-/** A server that is named with its link (`fe80::1%eth0`): Bun connects no socket to it, so who answers is looked at here. */
+/**
+ * Queries a server whose address has a zone (`fe80::1%eth0`). Bun cannot connect a socket to such an address, so the
+ * sender of the response is checked here.
+ */
 const askByLink: Ask = async (server, port, query, take, fail) => {
   const socket = await Bun.udpSocket({
     hostname: "::",
@@ -128,7 +141,7 @@ const askByLink: Ask = async (server, port, query, take, fail) => {
 const askByUdp: Ask = async (server, port, query, take, fail) => {
   try {
     if (server.includes("%")) return await askByLink(server, port, query, take, fail);
-    // connected: the kernel drops what comes from anywhere else
+    // The socket is connected, so the kernel drops packets from other senders.
     const socket = await Bun.udpSocket({
       connect: { hostname: server, port },
       socket: { data: (_, bytes) => take(bytes), error: () => fail() },
@@ -157,12 +170,15 @@ const askByTcp: Ask = async (server, port, query, take, fail) => {
   }
 };
 
-/** SERVFAIL, NOTIMP, REFUSED: this server cannot tell, another one may. As in glibc; that there is no such name is an answer. */
+/**
+ * Whether the response is SERVFAIL, NOTIMP or REFUSED, in which case the next server is tried. As in glibc, NXDOMAIN is
+ * a final answer.
+ */
 function isRefusal(answer: Uint8Array): boolean {
   return [2, 4, 5].includes((answer[3] ?? 0) & 0x0f);
 }
 
-/** The same number and the same question, as far as a server gave it back. */
+/** Whether `bytes` is a response to `query`: it has the same id and, if it includes a question, the same question. */
 function answers(query: Buffer, bytes: Uint8Array): boolean {
   if (bytes.length < 12 || bytes[0] !== query[0] || bytes[1] !== query[1]) return false;
   if (((bytes[2] ?? 0) & 0x80) === 0) return false;
@@ -177,7 +193,7 @@ function questionEnd(query: Uint8Array): number {
   return at + 5;
 }
 
-/** A message with its length in front, as TCP carries it. */
+/** Prefixes a DNS message with its length, as DNS over TCP requires. */
 export function framed(message: Uint8Array): Uint8Array {
   const bytes = Buffer.alloc(message.length + 2);
   bytes.writeUInt16BE(message.length, 0);
@@ -185,7 +201,7 @@ export function framed(message: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Cuts a stream into messages. */
+/** Splits a TCP stream into length-prefixed DNS messages. */
 export class TcpFrames {
   readonly #take: (message: Uint8Array) => void;
   #rest: Buffer = Buffer.alloc(0);

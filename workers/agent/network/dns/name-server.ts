@@ -1,5 +1,5 @@
-// The sockets: one for UDP and one for TCP on the bridge's own address, nowhere else. Takes questions, hands them to the zone or to the
-// host's resolvers, and sends what came of it.
+// Runs the node's DNS server on UDP and TCP, bound only to the bridge's address. It answers each query from the
+// cluster's zone or forwards it to the host's resolvers.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Forwarder } from "./forwarder.ts";
@@ -7,23 +7,26 @@ import { framed, TcpFrames } from "./forwarder.ts";
 import { failureFor, type Responder } from "./respond.ts";
 import type { Asker, Zone } from "./zone.ts";
 
-/** An asker of another node has a resolver of its own, which may know more: its word on what does not exist comes first. */
+/**
+ * Negative answers to a client on another node are delayed. That node's own resolver may have newer data, so its answer
+ * must arrive first.
+ */
 const NEGATIVE_DELAY_MS = 200;
 const MAX_DELAYED = 1_024;
 const MAX_STREAMS = 256;
-/** Seconds without a word until a TCP connection is closed. */
+/** A TCP connection is closed after this many seconds without data. */
 const IDLE_SECONDS = 5;
 
 export type Knowledge = {
   readonly zone: Zone;
   readonly responder: Responder;
-  /** Whom to ask for a task that names servers of its own, by its address. */
+  /** Returns the custom DNS servers of the task at an address, if it has any. */
   readonly serversOf: (address: string) => readonly string[] | undefined;
 };
 
 export type NameServer = { readonly close: () => void };
 
-/** Listens; rejects with the system's error when the address is not there or the port is taken. */
+/** Starts the server. Rejects with the system's error if the address does not exist or the port is in use. */
 export async function listen(
   address: string,
   port: number,
@@ -76,7 +79,7 @@ function listenForStreams(address: string, port: number, desk: Desk): { stop(clo
       },
       data(socket, bytes) {
         socket.timeout(IDLE_SECONDS);
-        // none was given to one too many
+        // A connection over the limit has no reader.
         socket.data?.push(bytes);
       },
       timeout: (socket) => void socket.end(),
@@ -88,7 +91,7 @@ function listenForStreams(address: string, port: number, desk: Desk): { stop(clo
   });
 }
 
-/** Decides for each question who answers it, and when. */
+/** Decides whether a query is answered locally or forwarded, and whether the answer is delayed. */
 class Desk {
   readonly #know: () => Knowledge;
   readonly #forwarder: Forwarder;
@@ -107,7 +110,7 @@ class Desk {
     const response = responder.respond(asker, query, over);
     if (response.kind === "reply") this.#send(response.bytes, response.isNegative && isForeign(asker), query, send);
     else if (response.kind === "forward") {
-      // the bytes are the socket's, and are gone after this
+      // The socket reuses its buffer after this call, so the query is copied.
       const kept = Uint8Array.from(query);
       void this.#forwarder.ask(kept, from, over, serversOf(from)).then(send);
     }

@@ -1,5 +1,5 @@
-// What stands in a container's /etc/resolv.conf. No search list of our own: the resolver knows short names by who asks, and musl, glibc and
-// busybox disagree on when to search. Pure.
+// Renders a container's /etc/resolv.conf, and parses the host's. davit adds no search list: its resolver resolves short
+// names by the client's address, and musl, glibc and busybox apply search lists differently. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskWork } from "../../../../src/core/model/work.ts";
@@ -7,8 +7,8 @@ import { RESOLV_CONF } from "../../engine/create-body.ts";
 import { gatewayOf } from "./zone.ts";
 
 /**
- * The own node's resolver, and a peer's for while the own agent restarts. A task with `dns` of its own has no second one: peers do not know
- * whom to ask for it.
+ * Lists this node's resolver, then a peer's as a fallback while this node's agent restarts. A task with its own `dns`
+ * setting gets no fallback, because peers do not have its upstream servers.
  */
 export function renderResolvConf(task: TaskWork, mesh: MeshRoutes, nodeId: string): string {
   const { dns = [], dnsSearch, dnsOptions } = task.container.runtime;
@@ -26,18 +26,24 @@ export function renderResolvConf(task: TaskWork, mesh: MeshRoutes, nodeId: strin
   return `${lines.join("\n")}\n`;
 }
 
-/** Earlier releases stored any text, and a line break in one would begin a line of its own. */
+/**
+ * Drops values that contain a line break, which would inject a line into the file. Earlier releases stored these values
+ * without validation.
+ */
 function onOneLine(words: readonly string[] = []): readonly string[] {
   return words.filter((word) => !/[\r\n]/.test(word));
 }
 
-/** Whether a task's container is given one: not where it has the host's, no network at all, or one of its user's. */
+/**
+ * Whether davit provides the container's resolv.conf. It does not with host networking, without a network, or if the
+ * user mounts that file.
+ */
 export function hasOwnResolvConf(task: TaskWork): boolean {
   const { networkMode, mounts } = task.container;
   return networkMode === undefined && !mounts.some(({ target }) => target === RESOLV_CONF);
 }
 
-/** Nameservers of a resolv.conf text, in order, without those to leave out. */
+/** Returns the nameservers of a resolv.conf in order, without those in `except`. */
 export function nameserversIn(text: string, except: ReadonlySet<string>): readonly string[] {
   const servers = text
     .split("\n")

@@ -1,5 +1,6 @@
-// Names inside the mesh: keeps the zone as the routes are, listens on the bridge's own address, and writes each task's resolv.conf, which is
-// there before its container and is changed in place, since a container goes on seeing the file that it was started with.
+// Runs DNS for the node's containers: builds the zone from the routes, listens on the bridge's address, and writes each
+// task's resolv.conf. That file is created before the container and is updated in place, because a bind mount keeps
+// referring to the original file.
 
 import { chmod, mkdir, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
@@ -16,19 +17,22 @@ import { hasOwnResolvConf, renderResolvConf } from "./resolv-conf.ts";
 import { gatewayOf, Zone } from "./zone.ts";
 
 const NAMES_PORT = 53;
-/** Where it listens if something on the host has port 53 of all addresses; packets are led there. */
+/**
+ * The port used if another program on the host has bound port 53 on all addresses. DNS packets are then redirected to
+ * it.
+ */
 export const OTHER_PORT = 7353;
 const NAMES_TABLE = "davit_names";
-/** The bridge comes with the node's first task, and its address with the bridge. */
+/** Delay between attempts to bind. The bridge and its address exist only once the node's first task is started. */
 const ADDRESS_RETRY_MS = 100;
 
 export type ResolverPorts = {
   readonly run: HostCommand;
   readonly clock: Clock;
   readonly log: Log;
-  /** Directory of the tasks' files, in the agent's state. */
+  /** The directory for the tasks' resolv.conf files, inside the agent's state directory. */
   readonly directory: string;
-  /** The host's own resolv.conf. */
+  /** Path of the host's resolv.conf. */
   readonly hostResolvConf: string;
 };
 
@@ -66,7 +70,7 @@ export class ResolverPart implements NetworkPart {
     await rm(this.#ports.directory, { recursive: true, force: true });
   }
 
-  /** Each asker begins with another one. */
+  /** Rotates the list, so that successive answers start with different items (round robin). */
   #rotated<Item>(items: readonly Item[]): readonly Item[] {
     if (items.length < 2) return items;
     const at = this.#turn++ % items.length;
@@ -99,7 +103,10 @@ export class ResolverPart implements NetworkPart {
     this.#ports.log.info("DNS queries are answered", { address, port });
   }
 
-  /** Without the address there is no container here that could ask. It comes with the first task: an empty node does not look for it. */
+  /**
+   * Retries while the bridge's address is missing; until it exists, no container can send queries. A node without tasks
+   * does not retry, because the bridge is created with the first task.
+   */
   #listenLater(address: string): void {
     if (!this.#hasTasks) return;
     this.#retry = this.#ports.clock.after(ADDRESS_RETRY_MS, () => {
@@ -137,7 +144,7 @@ export class ResolverPart implements NetworkPart {
     const { directory } = this.#ports;
     await mkdir(directory, { recursive: true, mode: 0o755 });
     const wanted = tasks.filter((task) => hasOwnResolvConf(task));
-    // all at once: each new file waits for the disk, and no container starts before the last
+    // Write in parallel: each new file is synced to disk, and no container starts before all are written.
     await Promise.all(
       wanted.map((task) => writeInPlace(resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId))),
     );
@@ -147,12 +154,12 @@ export class ResolverPart implements NetworkPart {
   }
 }
 
-/** The file that a task's container is shown as its resolv.conf. */
+/** Returns the path of the file that is mounted as /etc/resolv.conf in a task's container. */
 export function resolvConfPath(directory: string, task: Pick<TaskWork, "taskId">): string {
   return `${directory}/${task.taskId}`;
 }
 
-/** For `nft -f`: packets to port 53 of the bridge's address reach the port where the resolver listens. */
+/** Returns input for `nft -f` that redirects port 53 on the bridge's address to the fallback port. */
 export function renderNamesTable(address: string): string {
   return `table ip ${NAMES_TABLE}
 delete table ip ${NAMES_TABLE}
@@ -177,13 +184,13 @@ function notListening(address: string, cause: unknown): DavitError {
   });
 }
 
-/** The same file keeps its place: what is shown to a container is the file, not its name. */
+/** Overwrites a file without replacing its inode. A container's bind mount refers to the inode, not to the path. */
 async function writeInPlace(path: string, text: string): Promise<void> {
   const now = await readIfThere(path);
   if (now === text) return;
   if (now === undefined) {
     await writeFile(path, text, { mode: 0o600, flush: true });
-    // after the making, whose mode the agent's own mask narrows: programs of any user read it
+    // The agent's umask restricts the mode at creation, but programs of any user must be able to read the file.
     await chmod(path, 0o644);
     return;
   }

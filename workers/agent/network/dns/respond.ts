@@ -1,5 +1,5 @@
-// One question as bytes → one answer as bytes, or the word that the host's resolvers must be asked. Knows the form of messages (RFC 1035, the
-// size of EDNS); what a name means is the zone's. Pure.
+// Turns an encoded DNS query into an encoded response, or into the decision to forward it to the host's resolvers.
+// Handles the message format (RFC 1035 and EDNS sizes); zone.ts resolves the names. Pure.
 
 import {
   type Answer,
@@ -14,29 +14,34 @@ import {
 } from "dns-packet";
 import type { Asker, Zone, ZoneRecord } from "./zone.ts";
 
-/** Seconds. Short: what is ready changes, and the resolver is near. */
+/** Short, because task readiness changes often and the resolver is local. */
 const TTL = 3;
 const HEADER_BYTES = 12;
-/** In the third byte: anything but an ordinary question. */
+/** The opcode bits in the header's third byte. They are zero for a standard query. */
 const OPCODE_BITS = 0x78;
-/** Without EDNS, and the most with it: beyond, packets are split on the way, and lost where that is filtered. */
+/**
+ * Maximum UDP response sizes without and with EDNS. Larger packets get fragmented, and some networks drop fragments.
+ */
 const PLAIN_BYTES = 512;
 const EDNS_BYTES = 1_232;
 const CODES = { noError: 0, formatError: 1, serverFailure: 2, noSuchName: 3, notImplemented: 4, refused: 5 } as const;
 type Code = (typeof CODES)[keyof typeof CODES];
 
-/** `isNegative`: there is no such name; a resolver that is not the asker's own lets that one say so first. */
+/**
+ * The outcome of a query. `isNegative` marks an NXDOMAIN reply, which a fallback resolver delays so that the resolver
+ * on the client's node answers first.
+ */
 export type Response =
   | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNegative: boolean }
   | { readonly kind: "forward" }
   | { readonly kind: "drop" };
 
-/** Answers of one zone that may be given again as they are, whoever of a scope asks; emptied when it is full. */
+/** Size limit of the response cache, which clients of the same scope share. The cache is cleared when it is full. */
 const KEPT_ANSWERS = 8_192;
-/** What is longer is no ordinary question, and is not kept. */
+/** Longer queries are unusual and are not cached. */
 const KEPT_QUERY_BYTES = 128;
 
-/** Answers from one zone; over UDP a question that was asked before, byte for byte but its number, costs no more than a look. */
+/** Answers queries from one zone. A UDP query that equals an earlier one except for its id is answered from a cache. */
 export class Responder {
   readonly #zone: Zone;
   readonly #kept = new Map<string, { readonly bytes: Buffer; readonly isNegative: boolean }>();
@@ -58,7 +63,7 @@ export class Responder {
       return { kind: "reply", bytes, isNegative: kept.isNegative };
     }
     const response = respond(this.#zone, asker, query, over);
-    // with several records their order changes each time
+    // Responses with several records are not cached, because their order rotates.
     if (response.kind !== "reply" || (response.bytes[7] ?? 2) > 1) return response;
     if (this.#kept.size >= KEPT_ANSWERS) this.#kept.clear();
     this.#kept.set(key, { bytes: Buffer.from(response.bytes), isNegative: response.isNegative });
@@ -66,7 +71,7 @@ export class Responder {
   }
 }
 
-/** `over`: tcp answers are never cut short. */
+/** Builds the response to one query. Responses over TCP are never truncated. */
 export function respond(zone: Zone, asker: Asker, query: Uint8Array, over: "udp" | "tcp"): Response {
   if (query.length < HEADER_BYTES || ((query[2] ?? 0) & 0x80) !== 0) return { kind: "drop" };
   let packet: DecodedPacket;
@@ -81,13 +86,13 @@ export function respond(zone: Zone, asker: Asker, query: Uint8Array, over: "udp"
   if (asker.kind === "outside" || (question.class ?? "IN") !== "IN") return reply(packet, CODES.refused);
   const answer = zone.answer(asker, question.name.toLowerCase(), question.type);
   if (answer.kind === "unknown") return { kind: "forward" };
-  // it may be known in a moment: a failure is asked again, and elsewhere
+  // The routes may list this client soon. SERVFAIL makes it retry, also with its other resolver.
   if (asker.kind === "stranger") return reply(packet, CODES.serverFailure);
   if (answer.kind === "absent") return reply(packet, CODES.noSuchName);
   return reply(packet, CODES.noError, toAnswers(answer.records, question), toAnswers(answer.additional), over);
 }
 
-/** For a question that cannot be answered just now: resolvers of the host that do not answer, or too much under way. */
+/** Builds a SERVFAIL response, for when the host's resolvers do not respond or too many queries are pending. */
 export function failureFor(query: Uint8Array): Uint8Array {
   try {
     return encoded(decode(Buffer.from(query)), CODES.serverFailure, [], [], false);
@@ -156,13 +161,15 @@ function encoded(
   });
 }
 
-/** As much of a damaged question as an answer to it needs. */
+/** Extracts the header fields that are needed to reply to a malformed query. */
 function bareHeader(query: Uint8Array): Pick<DecodedPacket, "id" | "flags" | "questions" | "additionals"> {
   const id = ((query[0] ?? 0) << 8) | (query[1] ?? 0);
   return { id, flags: (query[2] ?? 0) << 8, questions: [], additionals: [] };
 }
 
-/** Names as they were asked for, in their own case: some resolvers compare. */
+/**
+ * Converts zone records to DNS answers. Names keep the letter case of the question, because some resolvers compare it.
+ */
 function toAnswers(records: readonly ZoneRecord[], question?: Question): readonly Answer[] {
   return records.map((record): Answer => {
     const name = question?.name ?? record.name;

@@ -1,11 +1,14 @@
-// The names of the cluster and who may know them: from the routes to answers. A container is known by its source address, and is told of
-// services that share a network with it, of nothing else; names that it may not know do not exist for it. Pure.
+// Resolves the cluster's DNS names from the routes. A container is identified by its source address and can resolve
+// only the services that share a network with it. Other services' names do not exist for it. Pure.
 
 import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
-/** Who asks; all of one `scope` are told the same. `stranger`: an address of the pool that no route names, or not yet; `outside`: none of ours at all. */
+/**
+ * The sender of a query. Clients with the same `scope` get the same answers. A `stranger` has an address in the
+ * cluster's pool that the routes do not list (yet). An `outside` client has an address outside the pool.
+ */
 export type Asker =
   | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isOwn: boolean; readonly scope: string }
   | { readonly kind: "host"; readonly scope: string }
@@ -18,15 +21,19 @@ export type ZoneRecord =
   | { readonly type: "SRV"; readonly name: string; readonly target: string; readonly port: number };
 
 /**
- * `found`: records of the type that was asked for, none if the name has only others; `additional`: addresses of what SRV records name.
- * `absent`: there is no such name, for this asker. `unknown`: no name of ours, the host's resolvers may know it.
+ * `found`: the records of the requested type, empty if the name has only other types; `additional` holds the addresses
+ * of SRV targets. `absent`: the name does not exist for this client. `unknown`: it is not a cluster name and should be
+ * forwarded to the host's resolvers.
  */
 export type ZoneAnswer =
   | { readonly kind: "found"; readonly records: readonly ZoneRecord[]; readonly additional: readonly ZoneRecord[] }
   | { readonly kind: "absent" }
   | { readonly kind: "unknown" };
 
-/** A service under one name. `network` set: only members of it know it by this name. `isExtra`: a service whose own name it is goes first. */
+/**
+ * One name of a service. If `network` is set, only members of that network can resolve it. `isExtra` marks an
+ * additional name, such as a container name; another service's regular name takes precedence over it.
+ */
 type Entry = { readonly service: ServiceRoutes; readonly network?: string; readonly isExtra?: boolean };
 
 const ABSENT: ZoneAnswer = { kind: "absent" };
@@ -38,7 +45,7 @@ export class Zone {
   readonly #askers = new Map<string, Asker>();
   readonly #reverse = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
   readonly #pool: { readonly base: number; readonly size: number };
-  /** Puts addresses in the order in which they are given: another each time. */
+  /** Reorders the addresses of an answer, differently on each call. */
   readonly #shuffle: <Item>(items: readonly Item[]) => readonly Item[];
 
   constructor(
@@ -78,12 +85,12 @@ export class Zone {
       entries.push(entry);
   }
 
-  /** By the source address of a question. */
+  /** Identifies the client by the source address of its query. */
   askerAt(address: string): Asker {
     return this.#askers.get(address) ?? { kind: this.#isOfPool(address) ? "stranger" : "outside" };
   }
 
-  /** `name` in lower case, without a dot at its end; `type` as in "A", "SRV". */
+  /** Resolves a name. `name` is in lower case without a trailing dot. `type` is a record type such as "A" or "SRV". */
   answer(asker: Asker, name: string, type: string): ZoneAnswer {
     if (name.endsWith(REVERSE)) return this.#answerReverse(asker, name, type);
     if (name.startsWith("_")) return this.#answerServiceRecord(asker, name, type);
@@ -95,19 +102,20 @@ export class Zone {
       const isAsked = type === "A" || type === "ANY";
       return { kind: "found", records: isAsked ? addressRecords(name, targets) : [], additional: [] };
     }
-    // not asked elsewhere: what is ours is nobody else's business, and a single label means nothing elsewhere
+    // Cluster names are not forwarded, so they do not leak. Single labels are not forwarded because they mean nothing
+    // outside the cluster.
     return services !== undefined || !label.includes(".") ? ABSENT : { kind: "unknown" };
   }
 
   /**
-   * Undefined: nobody has the name. Empty: somebody has it, but not for this asker. In the asker's own stack it means that one's. What the
-   * asker's service itself calls by the name goes before all.
+   * Returns the services that a name refers to for this client: undefined if no service has the name, and an empty list
+   * if the client may not see any of them. The client's links take precedence, then the services in its own stack.
    */
   #visible(asker: Asker, label: string): readonly ServiceRoutes[] | undefined {
     const entries = this.#entries.get(linkedName(asker, label) ?? label);
     if (entries === undefined) return undefined;
     const seen = entries.filter((entry) => mayKnow(asker, entry));
-    // a container's name may be a public one as well, which others mean
+    // A container name can also be a public domain name, which other clients must still be able to resolve.
     if (seen.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
     const stack = asker.kind === "task" ? asker.service.stack : undefined;
     const near = stack === undefined ? [] : seen.filter(({ service }) => service.stack === stack);
@@ -124,7 +132,10 @@ export class Zone {
     return this.#shuffle(ready).map(({ address }) => address);
   }
 
-  /** `_http._tcp.web`: the named port of a service; `_http._tcp.tasks.web`: of each of its tasks. */
+  /**
+   * Answers SRV names. `_http._tcp.web` is the named port of the service, and `_http._tcp.tasks.web` is that port on
+   * each of its tasks.
+   */
   #answerServiceRecord(asker: Asker, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
     const rest = name.replace(/^(_[^.]*\.)+/, "");
@@ -176,7 +187,9 @@ export class Zone {
   }
 }
 
-/** "tasks.web" and "2.tasks.web" speak of the tasks of "web". */
+/**
+ * Parses the task prefix of a name: "tasks.web" means all tasks of "web", and "2.tasks.web" means the task in slot 2.
+ */
 function splitName(name: string): {
   readonly label: string;
   readonly wantsTasks: boolean;
@@ -188,7 +201,7 @@ function splitName(name: string): {
   return { label: numbered[2] ?? "", wantsTasks: true, slot: Number(numbered[1]) };
 }
 
-/** The host itself knows all; tasks know what shares a network with them, and themselves. */
+/** Hosts can resolve every name. A task can resolve its own service and the services that share a network with it. */
 function mayKnow(asker: Asker, { service, network }: Entry): boolean {
   if (asker.kind === "host") return true;
   if (asker.kind !== "task") return false;
@@ -197,7 +210,7 @@ function mayKnow(asker: Asker, { service, network }: Entry): boolean {
   return asker.service === service || service.networks.some((one) => own.has(one.network));
 }
 
-/** The full name of the service that a task calls by this name. */
+/** Returns the full name of the service that the client's `links` map this name to. */
 function linkedName(asker: Asker, label: string): string | undefined {
   const links = asker.kind === "task" ? (asker.service.links ?? []) : [];
   return links.find(({ name }) => name.toLowerCase() === label)?.service.toLowerCase();
@@ -211,18 +224,18 @@ function qualifiedName(service: ServiceRoutes): string {
   return service.stack === undefined ? service.shortName : `${service.shortName}.${service.stack}`;
 }
 
-/** Tasks of global services have no number of their own. */
+/** Returns a task's DNS name. Tasks of global services have slot 0 and get no number. */
 function taskName(service: ServiceRoutes, endpoint: Endpoint): string {
   const tasks = `${TASKS}${qualifiedName(service)}`;
   return endpoint.slot === 0 ? tasks : `${endpoint.slot}.${tasks}`;
 }
 
-/** By which nodes themselves ask: their mesh addresses and their bridges' own. */
+/** The addresses from which the nodes themselves send queries: their mesh and bridge addresses. */
 function hostAddresses(mesh: MeshRoutes): readonly string[] {
   return mesh.nodes.flatMap((node) => [node.meshAddress, gatewayOf(node.subnet)]);
 }
 
-/** The first address of a node's subnet: its bridge's, where its resolver listens. */
+/** Returns the first address of a node's subnet. It belongs to the bridge, and the node's resolver listens on it. */
 export function gatewayOf(subnet: string): string {
   return renderAddress(parseCidr(subnet).base + 1);
 }

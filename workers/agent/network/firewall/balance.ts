@@ -1,24 +1,28 @@
-// How new connections choose among a service's endpoints: by a random number, or by a hash of the client's address. By client, each number belongs to
-// the endpoint that draws highest for it (rendezvous hashing, Thaler and Ravishankar 1998), so that an endpoint that comes or goes moves
-// only its own share of the clients, and every node draws alike. Pure.
+// Builds the load-balancing rules that pick an endpoint for a new connection, at random or by a hash of the client's
+// address. Hash buckets are assigned to endpoints by rendezvous hashing (Thaler and Ravishankar 1998). Adding or
+// removing an endpoint therefore moves only its own clients, and all nodes choose alike. Pure.
 
 import type { Endpoint } from "../../../../src/core/model/routes.ts";
 import { commonDivisor } from "../../../../src/core/model/shares.ts";
 
-/** Numbers that clients are hashed to: shares are right to 1/128, and a map of this size is small. */
+/** The number of hash buckets for client addresses. Weights are accurate to 1/128, and the map stays small. */
 const CLIENT_NUMBERS = 128;
 
-/** Endpoints that get new connections. */
+/** Returns the endpoints that receive new connections. */
 export function chosenFrom(endpoints: readonly Endpoint[]): readonly Endpoint[] {
   return endpoints.filter((endpoint) => endpoint.standing === "in" && endpoint.weight > 0);
 }
 
-/** One way to go: if `when` matches (always, if it is empty), to `target`. */
+/**
+ * One load-balancing rule: a connection that matches `condition` is sent to `target`. An empty condition always
+ * matches.
+ */
 export type Choice = { readonly when: string; readonly target: string };
 
 /**
- * Ways in order, of which the last one is open to all: while rules are replaced the kernel empties their maps before the last packet is through, and
- * one that found nothing would be refused. `endpoints` are those of `chosenFrom`, at least one; `port` is added where given.
+ * Returns the rules in order. The last one matches everything: when rules are replaced, the kernel empties their maps
+ * while packets are still in flight, and a packet without a match would be rejected. `endpoints` is a non-empty result
+ * of `activeEndpoints`. `port`, if given, is appended to each target.
  */
 export function choices(
   endpoints: readonly Endpoint[],
@@ -28,7 +32,10 @@ export function choices(
   return balance === "random" ? byWeight(endpoints, port) : byClient(endpoints, port);
 }
 
-/** Each takes its share of what those before it left: rules without maps, of which the kernel makes a thousand in half the time. */
+/**
+ * Each rule takes its endpoint's share of the connections that the earlier rules did not match. This needs no maps, so
+ * the kernel loads a thousand such rules in half the time.
+ */
 function byWeight(endpoints: readonly Endpoint[], port: number | undefined): readonly Choice[] {
   const unit = commonDivisor(endpoints.map(({ weight }) => weight));
   let left = endpoints.reduce((sum, { weight }) => sum + weight / unit, 0);
@@ -73,7 +80,10 @@ function highestOf(endpoints: readonly Endpoint[], number: number): Endpoint {
   return endpoints.reduce((best, endpoint) => (draw(endpoint, number) > draw(best, number) ? endpoint : best));
 }
 
-/** Weighted draw: weight over an exponential deviate made of the task and the number. */
+/**
+ * The weighted rendezvous score: the endpoint's weight divided by an exponential variate derived from the task id and
+ * the bucket.
+ */
 function draw(endpoint: Endpoint, number: number): number {
   return -endpoint.weight / Math.log((hashOf(`${endpoint.taskId}/${number}`) + 0.5) / 2 ** 32);
 }

@@ -1,6 +1,7 @@
-// The kernel's table of connections, by the `conntrack` program: how many are open to a container, and the end of those that lead to one that
-// is gone. What leads to one that is out of the routes ends where its client's next packet begins anew: UDP, which has no end of its own while
-// its client goes on sending, and TCP that nobody has answered yet.
+// Reads and edits the kernel's connection tracking table with the `conntrack` program. It counts the open connections
+// to a container and deletes the entries of removed containers. For an endpoint that is only out of rotation, it
+// deletes UDP flows (which never expire while the client sends) and unanswered TCP attempts, so the client's next
+// packet is balanced again.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -10,17 +11,23 @@ import { type CommandEnd, type HostCommand, mustRun } from "../run-command.ts";
 import { chosenFrom } from "./balance.ts";
 import { CALLED_MARK } from "./names.ts";
 
-/** One connection: what its client sent to, and who answers. */
+/**
+ * One entry of the table. `to` is the address that the client sent to, and `answeredBy` is the address that replies,
+ * after NAT.
+ */
 export type Connection = {
   readonly protocol: string;
-  /** Of TCP, in the kernel's words. */
+  /** The kernel's name for the TCP state. */
   readonly state: string | undefined;
   readonly from: string;
   readonly to: string;
   readonly answeredBy: string;
-  /** It began within the last eight seconds, and is not established yet: what is lost on the way comes again after one, three, and seven. */
+  /**
+   * The handshake started within the last eight seconds and is not complete. Lost handshake packets are resent after
+   * one, three and seven seconds.
+   */
   readonly isBeingMade: boolean;
-  /** Addresses and ports of both, as they are in the table. */
+  /** Identifies the entry: the addresses and ports of both directions, as listed in the table. */
   readonly key: string;
 };
 
@@ -29,17 +36,20 @@ const MANY_ATTEMPTS = 16;
 
 const LINE = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
- * States of TCP in which an entry leads packets on. From TIME_WAIT a client's next connection begins an entry of its own: there is nothing to end,
- * and `conntrack`, which names what it deletes by its ports alone, would take the new one for the old.
+ * The TCP states in which an entry still forwards packets. TIME_WAIT is left out: there, the client's next connection
+ * creates a new entry. `conntrack` deletes by port, so it would delete that new entry in place of the old one.
  */
 const LEADING = new Set(["SYN_SENT", "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "CLOSE_WAIT", "LAST_ACK", "CLOSE"]);
 
-/** By what is left of the 120 and 60 seconds that the kernel remembers an attempt for. */
+/**
+ * Derives the age of a handshake from its remaining lifetime. The kernel keeps SYN_SENT entries for 120 seconds and
+ * SYN_RECV entries for 60.
+ */
 function isBeingMade(state: string | undefined, leftS: number): boolean {
   return (state === "SYN_SENT" && leftS >= 112) || (state === "SYN_RECV" && leftS >= 52);
 }
 
-/** Reads what `conntrack -L` prints; lines of another form are none of ours. */
+/** Parses the output of `conntrack -L`. Lines in another format are skipped. */
 export function parseConnections(output: string): readonly Connection[] {
   return output.split("\n").flatMap((line) => {
     const [, protocol, left, state, from, to, answeredBy] = LINE.exec(line) ?? [];
@@ -59,7 +69,10 @@ export function parseConnections(output: string): readonly Connection[] {
   });
 }
 
-/** Endpoints that connections which doors of this node made still lead to, although no door does any more. Sorted. */
+/**
+ * Returns, sorted, the endpoint addresses that still have connections balanced by this node but no longer receive new
+ * ones.
+ */
 export function strayEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
   const doors = new Set([
     ...view.services.flatMap((service) => chosenFrom(service.endpoints).map(({ address }) => address)),
@@ -86,7 +99,7 @@ function numberOf(address: string): number {
 
 export class Conntrack implements ConnectionCounter {
   readonly #run: HostCommand;
-  /** Connections to services that may fall asleep, at the last look. */
+  /** Keys of the connections to scale-to-zero services at the previous poll. */
   #called: ReadonlySet<string> = new Set();
 
   constructor(run: HostCommand) {
@@ -94,11 +107,11 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /**
-   * Established ones, and those that are being made: a program that accepts slowly lets a first packet fall, or the one that would complete a
-   * connection is lost, and the client sends the next some seconds later, to the same endpoint.
+   * Counts established connections and recent handshakes. If a slow server drops a SYN or the final ACK is lost, the
+   * client resends it to the same endpoint some seconds later.
    */
   async openTo(address: string): Promise<number> {
-    // one look for all states: between two looks an attempt could become a connection, and be missed by both
+    // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
     const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
     const output = await mustRun(this.#run, `count connections to ${address}`, argv);
     const open = parseConnections(output).filter((each) => each.state === "ESTABLISHED" || each.isBeingMade);
@@ -106,8 +119,9 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /**
-   * Services that doors of this node led connections to, which may fall asleep: those with open connections, and those with any that was not there
-   * at the last look. What has ended stays in the table for minutes.
+   * Returns the scale-to-zero services that received traffic through this node's service chains: those with established
+   * connections, or with entries that are new since the previous poll. Old entries do not count, because closed
+   * connections stay in the table for minutes.
    */
   async called(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const mark = `${CALLED_MARK}/${CALLED_MARK}`;
@@ -123,7 +137,7 @@ export class Conntrack implements ConnectionCounter {
       .map(({ serviceId }) => serviceId);
   }
 
-  /** Whatever the container began or was sent, but what has ended. */
+  /** Deletes all entries to and from an address, except those of finished connections. */
   async forget(address: string): Promise<void> {
     const look = async (side: string): Promise<readonly Connection[]> => {
       const argv = ["conntrack", "-L", side, address];
@@ -141,7 +155,7 @@ export class Conntrack implements ConnectionCounter {
       for (const kind of kindsOf(of)) await this.#delete([...kind, side, address]);
   }
 
-  /** Attempts that nobody has answered yet, at endpoints that no door leads to any more. */
+  /** Returns the unanswered connection attempts to endpoints that no longer receive new connections. */
   async strayAttempts(view: NetworkView): Promise<readonly Connection[]> {
     const listed = await mustRun(this.#run, "look for unanswered attempts", ["conntrack", "-L", ...ATTEMPTS]);
     const attempts = parseConnections(listed);
@@ -150,8 +164,9 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /**
-   * Forgets these attempts: their clients' next packets choose anew. Each by its ports, since another to the same endpoint may be answered just now,
-   * and would be lost; many of them are forgotten at once, for where so many wait nobody answers.
+   * Deletes these attempts, so that their clients' next packets are balanced again. Each is deleted by its ports,
+   * because another attempt to the same endpoint may be succeeding right now. If an endpoint has many, it is not
+   * responding, and they are deleted in one call.
    */
   async forgetAttempts(attempts: readonly Connection[]): Promise<void> {
     for (const [address, of] of Map.groupBy(attempts, ({ answeredBy }) => answeredBy)) {
@@ -161,8 +176,8 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /**
-   * Ends UDP connections that no door leads to any more, and all of addresses that are `gone`; says of which addresses. One look at the
-   * table, however many are gone: most of them have no connection left.
+   * Deletes UDP flows to stale endpoints and all connections of the `removed` addresses. Returns the affected
+   * addresses. The table is listed only once, because most removed addresses have no connections left.
    */
   async sweep(view: NetworkView, gone: ReadonlySet<string>): Promise<readonly string[]> {
     const argv = ["conntrack", "-L", ...(gone.size === 0 ? ["-p", "udp"] : [])];
@@ -176,7 +191,9 @@ export class Conntrack implements ConnectionCounter {
     return [...stray, ...over];
   }
 
-  /** Exit code 1 with "0 flow entries" is success: there was nothing. */
+  /**
+   * Deletes matching entries. Exit code 1 with "0 flow entries" means that nothing matched, which counts as success.
+   */
   async #delete(filter: readonly string[]): Promise<void> {
     const end = await this.#run(["conntrack", "-D", ...filter]);
     if (end.exitCode === 0 || wasNothing(end)) return;
@@ -193,7 +210,9 @@ function leads({ protocol, state = "" }: Connection): boolean {
   return protocol === "udp" || (protocol === "tcp" && LEADING.has(state));
 }
 
-/** Of those that lead packets on, the kinds that there are, as arguments of `conntrack`. */
+/**
+ * Returns one `conntrack` filter for each protocol and state found among the connections that still forward packets.
+ */
 function kindsOf(connections: readonly Connection[]): readonly (readonly string[])[] {
   const kinds = new Set(
     connections.filter(leads).map(({ protocol, state }) => (protocol === "udp" ? "-p udp" : `-p tcp --state ${state}`)),
@@ -201,7 +220,7 @@ function kindsOf(connections: readonly Connection[]): readonly (readonly string[
   return [...kinds].map((kind) => kind.split(" "));
 }
 
-/** What names one connection to `conntrack -D`. */
+/** Returns the `conntrack -D` arguments that select exactly this connection. */
 function tupleOf({ key }: Connection): readonly string[] {
   const [from = "", to = "", sourcePort = "", port = ""] = key.split(",");
   return ["--orig-src", from, "--orig-dst", to, "--sport", sourcePort, "--dport", port];

@@ -1,5 +1,6 @@
-// Where connections are led to an endpoint: a service's own address, from containers and from the host, and published ports on every address
-// of the host. Each door is a chain that chooses; maps lead to it. Without an endpoint there is no door, and who knocks is refused. Pure.
+// Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
+// address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
+// chain. A service without endpoints gets no chain, so connections are rejected, unless it is asleep. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -17,7 +18,10 @@ export type Doors = {
   readonly chains: ReadonlyMap<string, Chain>;
 };
 
-/** Both hooks that see a connection before it is routed: what comes in, and what begins on the host itself. */
+/**
+ * Rules for both hooks that see a connection before routing: prerouting for incoming connections, and output for those
+ * from the host itself.
+ */
 export const TO_SERVICE = "ip daddr vmap @service_addresses";
 export const TO_PUBLISHED = [
   "ip daddr . meta l4proto . th dport vmap @published_at",
@@ -62,20 +66,24 @@ export function planDoors(view: NetworkView): Doors {
   return { sets, chains };
 }
 
-/** A container that shares no network with the service is left at the address, where it is refused: what was led on can be refused less well. */
+/**
+ * Skips NAT for a container that shares no network with the service, so the connection is rejected at the service
+ * address. After NAT it could not be rejected as cleanly.
+ */
 function membersOnly(service: ServiceRoutes): readonly string[] {
   const isNone = service.networks.map(({ network }) => `ip saddr != @${networkSet(network)}`);
   return [[`iifname "${BRIDGE}"`, ...isNone, "return"].join(" ")];
 }
 
-/** Its connections are told from others, where it matters whether there are any. */
+/** Marks the connections of a scale-to-zero service, so that its traffic can be detected. */
 function noted(service: ServiceRoutes): readonly string[] {
   return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(CALLED_MARK)}`];
 }
 
 /**
- * To where calls are held. A policy is kept here, because what is held comes to the service from the node, which everybody lets in. Another
- * port, and a caller that may not, is left at the address.
+ * Redirects connections for a sleeping service to the activator. The service's policy is enforced here, because the
+ * activator connects from the node's address, which every service accepts. Other ports and disallowed clients are not
+ * redirected.
  */
 function wakingRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
   const to = (ports: readonly number[] | undefined): readonly string[] =>
@@ -91,7 +99,7 @@ function wakingRules({ policy }: ServiceRoutes, activation: Activation): readonl
   return [...allowed, ...to(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
 }
 
-/** The connection's mark says that it entered here. */
+/** Returns the rules for a published port. They mark the connection as having entered through a published port. */
 function publishedRules(
   service: ServiceRoutes,
   port: PublishedPort,

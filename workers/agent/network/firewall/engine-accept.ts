@@ -1,7 +1,7 @@
-// How the engine's own firewall is told to let through what davit's guards have let through: an accept in one base chain is not the end of a
-// packet, and Docker drops what it does not know. Packets that passed carry a mark, and a rule of ours in Docker's chain accepts it. Where
-// Docker keeps its rules in nftables by itself, the bridge's own mode is what lets them through. Planning is pure: the host is asked in
-// linux-host.ts.
+// Plans the rules that make Docker's firewall accept the packets that davit's chains have accepted. An accept in one
+// base chain is not final, and Docker drops unknown traffic, so davit marks accepted packets and adds a rule for that
+// mark to Docker's chain. With Docker's native nftables backend, the bridge's gateway mode does this instead. Pure:
+// linux-host.ts reads the host's rules.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
@@ -9,32 +9,44 @@ import { PASSED_MARK } from "./names.ts";
 
 type Listed = Readonly<Partial<Record<IptablesProgram, string>>>;
 
-/** What is found on a host, by each iptables that is in use; absent where the chain is not there. */
+/**
+ * Docker's firewall rules on a host, listed by each iptables program in use. An entry is absent if the chain does not
+ * exist.
+ */
 export type EngineFirewall = {
-  /** `-S DOCKER-USER` */
+  /** Output of `-S DOCKER-USER`. */
   readonly dockerUser: Listed;
-  /** `-t raw -S PREROUTING` */
+  /** Output of `-t raw -S PREROUTING`. */
   readonly prerouting: Listed;
-  /** Docker's chain of what goes to our bridge, where it keeps its rules in nftables by itself (29 and later, by choice). */
+  /**
+   * Docker's chain for traffic to davit's bridge. Present only with Docker's native nftables backend (optional since
+   * Docker 29).
+   */
   readonly bridgeChain?: string;
 };
 
-/** Debian calls the two backends by these names beside `iptables`, which is one of them; elsewhere there may be `iptables` alone. */
+/**
+ * Debian names the two backends explicitly, and `iptables` is an alias for one of them. Other distributions may have
+ * only `iptables`.
+ */
 export const IPTABLES_PROGRAMS = ["iptables-nft", "iptables-legacy", "iptables"] as const;
 export type IptablesProgram = (typeof IPTABLES_PROGRAMS)[number];
 
 export type EngineAccept =
-  /** Commands that put the rules into every chain that lacks them. */
+  /** Commands that add the rules to every chain that lacks them. */
   | { readonly kind: "rules"; readonly commands: readonly (readonly string[])[] }
-  /** No rule of ours helps: the bridge must be made anew, which takes the containers off it. */
+  /** No rule can help. The bridge must be recreated, which disconnects its containers. */
   | { readonly kind: "newBridge" };
 
 const MARK = `0x${PASSED_MARK.toString(16)}/0x${PASSED_MARK.toString(16)}`;
 const RULE = ["-m", "mark", "--mark", MARK, "-m", "comment", "--comment", "davit", "-j", "ACCEPT"] as const;
-/** Another program may hold the lock of the tables for a while. */
+/** Waits for the xtables lock, which another program may hold for a while. */
 const WAIT = ["-w", "5"] as const;
 
-/** Nothing to do is an empty list: also where no chain of Docker's is there, which then drops nothing. */
+/**
+ * Plans the changes to Docker's firewall. The command list is empty if the rules are in place, or if Docker has no
+ * chain and so drops nothing.
+ */
 export function planEngineAccept(found: EngineFirewall): EngineAccept {
   if (found.bridgeChain !== undefined && !found.bridgeChain.includes("UNPROTECTED")) return { kind: "newBridge" };
   const commands = programsOf(found.dockerUser)
@@ -47,8 +59,9 @@ export function planEngineAccept(found: EngineFirewall): EngineAccept {
 }
 
 /**
- * From 28 on Docker drops what comes to a container by another link than its bridge, unless the bridge was made with a mode for it. One that an
- * older Docker made has none, and keeps its containers when Docker is upgraded under them.
+ * Docker 28 and later drops packets that reach a container through any interface but its bridge, unless the bridge was
+ * created with a mode that allows them. A bridge created by an older Docker lacks that mode and stays in use after a
+ * Docker upgrade.
  */
 function planDirectAccept(prerouting: Listed): readonly (readonly string[])[] {
   return programsOf(prerouting).flatMap((program) => {
@@ -67,7 +80,7 @@ function planDirectAccept(prerouting: Listed): readonly (readonly string[])[] {
   });
 }
 
-/** Commands that take the rules away again. */
+/** Returns the commands that remove davit's rules from Docker's firewall. */
 export function planEngineForget(found: EngineFirewall): readonly (readonly string[])[] {
   return [
     ...programsOf(found.dockerUser)
@@ -88,7 +101,7 @@ export function planEngineForget(found: EngineFirewall): readonly (readonly stri
   ];
 }
 
-/** Links by which the other nodes reach this one's containers. */
+/** The interfaces through which other nodes reach this node's containers. */
 const LINKS = [MESH_LINK, TUNNEL_LINK] as const;
 
 function acceptOf(link: string): readonly string[] {
@@ -99,13 +112,19 @@ function isAcceptOf(rule: string, link: string): boolean {
   return rule.startsWith(`-A PREROUTING ${acceptOf(link).join(" ")}`);
 }
 
-/** `iptables` is one of the other two where they exist. */
+/**
+ * Returns the programs that listed the chain. Leaves out `iptables` if others did too, because it is an alias for one
+ * of them.
+ */
 function programsOf(listed: Listed): readonly IptablesProgram[] {
   const there = IPTABLES_PROGRAMS.filter((program) => listed[program] !== undefined);
   return there.length > 1 ? there.filter((program) => program !== "iptables") : there;
 }
 
-/** A rule of the user's that drops, and stands before ours, is meant: only ours that fell behind Docker's RETURN is moved. */
+/**
+ * Whether davit's rule exists and precedes Docker's RETURN rule. A user's drop rule before davit's is intentional, so
+ * it is no reason to move the rule.
+ */
 function isFirst(chain: string): boolean {
   const rules = chain.split("\n").filter((line) => line.startsWith("-A "));
   const ours = rules.findIndex((line) => line.includes(MARK));

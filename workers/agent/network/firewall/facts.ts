@@ -1,4 +1,4 @@
-// What the rules are made of besides the view: addresses and names that several chains speak of, worked out once. Pure.
+// Derives the addresses and nftables object names that several firewall chains share. Pure.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
@@ -8,38 +8,44 @@ import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
 import { hashOf } from "./balance.ts";
 
-/** Links on which addresses of the pool may come and go. */
+/** The interfaces that may carry addresses from the cluster's pool. */
 export const OUR_LINKS = `{ "lo", "${BRIDGE}", "${MESH_LINK}", "${TUNNEL_LINK}" }`;
 
-/** What the host knows and the view does not say. */
+/** Information from the host that the network view does not contain. */
 export type HostFacts = {
-  /** IPv4 addresses that nodes send from outside of the mesh, by node id; a name that did not resolve has none. */
+  /**
+   * The IPv4 address from which each node sends outside the mesh, by node id. A node whose host name did not resolve
+   * has no entry.
+   */
   readonly endpoints: ReadonlyMap<string, string>;
 };
 
 export type Places = {
   readonly self: MeshNode;
-  /** First address of the node's subnet: the bridge's own, where the resolver answers. */
+  /** The first address of the node's subnet. It belongs to the bridge, and the resolver listens on it. */
   readonly gateway: string;
   readonly subnet: string;
   readonly pool: string;
   readonly servicePool: string;
-  /** Addresses by which nodes themselves speak inside the pool: mesh addresses and gateways. */
+  /** The addresses that the nodes themselves use inside the pool: mesh addresses and gateways. */
   readonly nodes: readonly string[];
   readonly gateways: readonly string[];
-  /** Numbers of the other nodes. */
+  /** The node numbers of the other nodes. */
   readonly peers: readonly number[];
-  /** Addresses of nodes on the hosts' own network. */
+  /** The nodes' addresses on the hosts' own network. */
   readonly underlay: readonly string[];
   readonly isEncrypted: boolean;
 };
 
-/** First address of a subnet. */
+/** Returns the first address of a subnet. */
 export function gatewayOf(subnet: string): string {
   return renderAddress(parseCidr(subnet).base + 1);
 }
 
-/** Throws `unavailable` while the mesh does not list this node: rules for a node without a place would let in whom they should not. */
+/**
+ * Collects the addresses that the rules need. Throws `unavailable` if the mesh does not list this node yet, because
+ * rules built without its addresses would admit the wrong senders.
+ */
 export function placesOf(view: NetworkView, facts: HostFacts): Places {
   const self = view.mesh.nodes.find((node) => node.nodeId === view.node.nodeId);
   if (self === undefined) {
@@ -67,10 +73,15 @@ export function placesOf(view: NetworkView, facts: HostFacts): Places {
   };
 }
 
-/** The kernel takes 255 characters; a longer name ends in a hash of all of it. */
+/**
+ * The kernel allows 255 characters. Longer names than this are truncated and get a hash of the full name as a suffix.
+ */
 const MAX_NAME = 200;
 
-/** A name for the kernel's tables: what it has no room for stands as its code, so that two names never become one. */
+/**
+ * Builds the name of an nftables chain or set. Unsupported characters are replaced by their hex code, so different
+ * names never collide.
+ */
 export function objectName(kind: string, ...parts: readonly string[]): string {
   const safe = parts.map((part) =>
     part.replaceAll(/[^a-zA-Z0-9_-]/g, (character) => `/${character.charCodeAt(0).toString(16)}/`),
@@ -79,12 +90,12 @@ export function objectName(kind: string, ...parts: readonly string[]): string {
   return name.length <= MAX_NAME ? name : `${name.slice(0, MAX_NAME)}.${hashOf(name)}.${hashOf(`${name}/`)}`;
 }
 
-/** The set of a network's members. */
+/** Returns the name of the set that holds a network's members. */
 export function networkSet(network: string): string {
   return objectName("network", network);
 }
 
-/** A set's elements. */
+/** Converts keys to the elements of a plain set, which have empty values. */
 export function elementsOf(keys: Iterable<string>): ReadonlyMap<string, string> {
   return new Map([...keys].map((key) => [key, ""]));
 }

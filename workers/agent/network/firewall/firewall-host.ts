@@ -1,29 +1,38 @@
-// What the firewall part does to its host, as a port: each is one thing done or asked. linux-host.ts is the real one; a test stands in for it.
+// Defines the host operations that the firewall controller needs. linux-host.ts implements them, and tests use a fake.
 
 import type { EngineFirewall } from "./engine-accept.ts";
 import type { Places } from "./facts.ts";
 
 export interface FirewallHost {
-  /** Hands a text to the kernel as one transaction. Undefined when it is in force, else what was said. */
+  /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
   load(rules: string): Promise<string | undefined>;
-  /** Tables that are there, `ip davit`. Rejects when the kernel cannot be asked. */
+  /** Lists the existing tables, such as `ip davit`. Rejects if the kernel cannot be queried. */
   tables(): Promise<ReadonlySet<string>>;
-  /** Rejects in words when bridged packets cannot be judged: containers of one host would reach each other whatever their networks. */
+  /**
+   * Rejects with a clear message if bridged packets cannot be filtered. Containers on one host could then reach each
+   * other regardless of their networks.
+   */
   requireBridgedPackets(): Promise<void>;
-  /** Number of the containers' bridge, another one each time that it is made; undefined while there is none. */
+  /**
+   * Returns the interface index of the containers' bridge, which changes whenever the bridge is recreated. Undefined if
+   * there is no bridge.
+   */
   bridge(): Promise<string | undefined>;
-  /** What the rules need of the links, the bridge among them if it is there; gone with it. */
+  /**
+   * Applies the interface settings that the rules need, including the bridge's if it exists. Those are lost when the
+   * bridge is removed.
+   */
   prepareLinks(places: Places, hasBridge: boolean): Promise<void>;
   forgetBridge(): Promise<void>;
-  /** Gives every port of the bridge hairpin mode. */
+  /** Enables hairpin mode on every bridge port. */
   setHairpin(): Promise<void>;
-  /** Lets the kernel forget what has ended soon, or says why it does not. */
+  /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
   shortenTimeWait(): Promise<string | undefined>;
   engineFirewall(): Promise<EngineFirewall>;
-  /** Rejects with what the program said unless it ended with 0. */
+  /** Runs a command. Rejects with its error output unless it exits with 0. */
   must(doing: string, argv: readonly string[]): Promise<void>;
-  /** Calls back when somebody may have taken rules away, until it is closed. */
+  /** Calls `onChange` when another program may have removed rules, until the watcher is closed. */
   watchRules(onChange: () => void): { close(): void };
-  /** Calls back when the containers' bridge or a port of it may be another one, until it is closed. */
+  /** Calls `onChange` when the containers' bridge or one of its ports may have changed, until the watcher is closed. */
   watchBridge(onChange: () => void): { close(): void };
 }

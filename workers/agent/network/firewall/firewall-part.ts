@@ -1,5 +1,6 @@
-// The part of the agent that keeps the kernel's packet rules: it plans the table from the view, changes what differs in one transaction, and
-// makes all of it anew when somebody took it away. Between views it looks after what comes and goes by itself: the bridge and its ports.
+// Maintains the node's nftables rules. It plans the table from the network view, applies the difference in one
+// transaction, and recreates the table if another program removed it. Between views it tracks changes to the bridge and
+// its ports.
 
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
@@ -20,15 +21,21 @@ import type { PortGuard } from "./port-guard.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 /**
- * The kernel says when a container joins the bridge, and the engine whose it is. Here is the first look after that, for what either said too late.
- * While nothing happens the looks become ever rarer.
+ * The kernel reports when a container joins the bridge, and Docker reports which container it is. Polling after such an
+ * event covers late reports. While nothing changes, the interval grows from `first` to `last`.
  */
 const LOOK_AT_BRIDGE_MS = { first: 500, last: 30_000 } as const;
-/** What is heard so soon after a table was made whole is that: the look that it asks for is put off until then. */
+/**
+ * A change notification this soon after a full reload was probably caused by that reload. The check that it triggers is
+ * postponed until this time has passed.
+ */
 const OWN_ECHO_MS = 2_000;
-/** An endpoint that lives has answered an attempt by then, over any line between nodes. */
+/** A live endpoint answers a connection attempt within this time, over any link between nodes. */
 const ANSWER_MS = 250;
-/** A view that changes nothing comes now and then so that parts look. Others come during updates, which must not wait for half a dozen programs. */
+/**
+ * Minimum interval between checks that the rules still exist. Unchanged views are applied periodically for that
+ * purpose, but also during rollouts, which must not wait for half a dozen commands.
+ */
 const LOOK_AT_RULES_MS = 25_000;
 
 export type FirewallDeps = {
@@ -37,7 +44,7 @@ export type FirewallDeps = {
   readonly log: Log;
   readonly conntrack: Conntrack;
   readonly ports: PortGuard;
-  /** IPv4 addresses that nodes send from outside of the mesh, by node id. */
+  /** Resolves the IPv4 address from which each node sends outside the mesh, by node id. */
   readonly endpointsOf: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
 
@@ -46,12 +53,12 @@ export class FirewallPart implements NetworkPart {
   readonly #deps: FirewallDeps;
   #watches: readonly { close(): void }[] | undefined;
   #view: NetworkView | undefined;
-  /** The last view after which connections were looked at. */
+  /** The last view for which stale connections were cleaned up. */
   #swept: NetworkView | undefined;
-  /** What the kernel holds; undefined when that is not known. */
+  /** The rules that are loaded in the kernel, or undefined if unknown. */
   #inForce: Ruleset | undefined;
   #isEngineTold = false;
-  /** Boot time of the last whole table, and of the last look at what is there. */
+  /** The times (since boot) of the last full reload and of the last check that the tables exist. */
   #madeAtMs = Number.NEGATIVE_INFINITY;
   #seenAtMs = Number.NEGATIVE_INFINITY;
   #bridge: string | undefined;
@@ -76,9 +83,9 @@ export class FirewallPart implements NetworkPart {
       this.#watches ??= this.#watchHost();
       await this.#makeTrue(view);
       const left = this.#leftBy(view);
-      // who left may be stopped as soon as this is acknowledged
+      // A task that left the rotation may be stopped as soon as this view is acknowledged.
       if (left.hasLeft) await this.#sweeping(() => this.#turnAttempts(view));
-      // rules are in force: nobody waits for the rest
+      // The rules are in effect, so the remaining cleanup runs in the background.
       if (left.hasLeft || left.gone.size > 0) {
         void this.#turns.run(() => this.#sweeping(() => this.#deps.conntrack.sweep(view, left.gone)));
       }
@@ -113,7 +120,7 @@ export class FirewallPart implements NetworkPart {
     });
   }
 
-  /** Ends what looks after the rules by itself; the rules stay. */
+  /** Stops the watchers and timers. The rules stay in place. */
   close(): void {
     this.#isClosed = true;
     for (const watch of this.#watches ?? []) watch.close();
@@ -132,7 +139,10 @@ export class FirewallPart implements NetworkPart {
     await this.#prepareBridge(view);
   }
 
-  /** A host that does not let it be set loses a connection in very many: told once, and no reason to hold anything up. */
+  /**
+   * If the timeout cannot be set, a connection fails only very rarely. So the failure is logged once and does not block
+   * anything.
+   */
   async #shortenTimeWait(): Promise<void> {
     const { host, log } = this.#deps;
     const fault = await host.shortenTimeWait();
@@ -143,7 +153,10 @@ export class FirewallPart implements NetworkPart {
     this.#toldFault = fault;
   }
 
-  /** A difference that the kernel refuses was made from what is not there: then the whole is. */
+  /**
+   * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
+   * table is reloaded.
+   */
   async #putIntoForce(next: Ruleset): Promise<void> {
     const { host, log, clock } = this.#deps;
     const difference = this.#inForce === undefined ? undefined : renderDifference(this.#inForce, next);
@@ -182,7 +195,7 @@ export class FirewallPart implements NetworkPart {
       this.#areLinksPrepared = true;
     }
     if (bridge !== undefined && bridge !== this.#bridge) {
-      // the engine makes its chains with its first network
+      // Docker creates its chains together with its first network.
       this.#isEngineTold = false;
       await this.#tellEngine(view.node.nodeName);
     }
@@ -190,7 +203,10 @@ export class FirewallPart implements NetworkPart {
     await host.setHairpin();
   }
 
-  /** Addresses that are listed no more, and whether any door lost an endpoint. After an agent's start nobody knows what left meanwhile. */
+  /**
+   * Returns the addresses that were removed since the last view, and whether any endpoint left the rotation. After an
+   * agent start there is no last view, so it assumes that one did.
+   */
   #leftBy(view: NetworkView): { readonly gone: ReadonlySet<string>; readonly hasLeft: boolean } {
     const before = this.#swept;
     this.#swept = view;
@@ -204,8 +220,9 @@ export class FirewallPart implements NetworkPart {
   }
 
   /**
-   * A first packet that was lost on its way is sent again after a second, then three, and would go where the first one went, when nobody may be
-   * there any more. What has been answered meanwhile is left alone; where nothing waits for an answer nothing is waited for here.
+   * Deletes unanswered connection attempts to stale endpoints. A lost SYN is resent after one second, then three, to
+   * the same endpoint, which may have stopped by then. Attempts that get answered during a short wait are kept. Without
+   * such attempts, there is no wait.
    */
   async #turnAttempts(view: NetworkView): Promise<readonly string[]> {
     const { conntrack, clock } = this.#deps;
@@ -217,7 +234,7 @@ export class FirewallPart implements NetworkPart {
     return [...new Set(unanswered.map(({ answeredBy }) => answeredBy))];
   }
 
-  /** Rules are in force all the same if this fails: it is told, and not tried again. */
+  /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */
   async #sweeping(sweep: () => Promise<readonly string[]>): Promise<void> {
     const { log } = this.#deps;
     try {
@@ -228,7 +245,9 @@ export class FirewallPart implements NetworkPart {
     }
   }
 
-  /** Looks now and then whether what nothing is to be changed in is there at all. */
+  /**
+   * Checks that the table still exists when no rule needs to change. The kernel is queried at most once per interval.
+   */
   async #isThere(): Promise<boolean> {
     const { host, log, clock } = this.#deps;
     if (clock.bootMs() - this.#seenAtMs < LOOK_AT_RULES_MS) return true;
@@ -244,7 +263,10 @@ export class FirewallPart implements NetworkPart {
     return false;
   }
 
-  /** Somebody changed rules of the host: the table, or the engine's rule, may be gone. */
+  /**
+   * Reconciles after a change to the host's rules, which may have removed davit's table or its rule in Docker's
+   * firewall.
+   */
   async #lookAtRules(): Promise<void> {
     const { clock } = this.#deps;
     const sinceMs = clock.bootMs() - this.#madeAtMs;
@@ -263,7 +285,7 @@ export class FirewallPart implements NetworkPart {
 
   async #lookAtBridge(): Promise<void> {
     await this.#byItself((view) => this.#prepareBridge(view));
-    // the engine may take its time to say who came: nothing waits for it
+    // Not awaited, because Docker can be slow to report which container joined.
     void this.#deps.ports.look();
   }
 

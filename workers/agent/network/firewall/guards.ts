@@ -1,5 +1,6 @@
-// Chains that judge: that nobody sends under a false address, who may be forwarded to whom, and what of the host containers may reach. What is
-// not known is dropped: a node whose rules are old lets through less, never more. Pure.
+// Plans the nftables chains that isolate containers: they drop spoofed source addresses, decide which traffic is
+// forwarded, and limit access to the host. Unknown traffic is dropped, so a node with outdated rules allows less, never
+// more. Pure.
 
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
@@ -11,12 +12,13 @@ import { PASSED_MARK } from "./names.ts";
 import type { Chain } from "./ruleset.ts";
 
 const REPLIES = "ct state established,related";
-/** Where the resolver listens: on the second where something of the host has the first. */
+/** Matches DNS traffic: port 53, and the fallback port that the resolver uses if another program has bound 53. */
 const FOR_NAMES = `meta l4proto { tcp, udp } th dport { 53, ${OTHER_PORT} }`;
 
 /**
- * How judgements end. A refusal is told at once, or programs wait for a time-out: by a reset, or, where that would come from the address that
- * the connection was led to, by ICMP, which connects take for a refusal as well.
+ * Returns the chains that give the final verdict. Denied connections are rejected, not dropped, so clients do not wait
+ * for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP is used,
+ * which clients also treat as "connection refused".
  */
 export function ends(places: Places): readonly (readonly [string, Chain])[] {
   return [
@@ -43,7 +45,7 @@ export function ends(places: Places): readonly (readonly [string, Chain])[] {
   ];
 }
 
-/** Sources first, then what is forwarded, then the host itself. */
+/** Returns the filter chains: first for source addresses, then for forwarded traffic, then for the host itself. */
 export function guards(places: Places, activations: NetworkView["activations"]): readonly (readonly [string, Chain])[] {
   const { pool, subnet, gateway, servicePool } = places;
   return [
@@ -102,7 +104,10 @@ export function guards(places: Places, activations: NetworkView["activations"]):
   ];
 }
 
-/** What of the host containers may reach: names, what is held for services that are asleep, what the node publishes by the engine, and where its ingress answers. */
+/**
+ * Allows containers to reach only these services on the host: DNS, the activator for sleeping services, host ports
+ * published through Docker, and the ingress.
+ */
 function hostRules({ gateway, pool }: Places, activations: NetworkView["activations"]): readonly string[] {
   const held = [...(activations?.values() ?? [])].flatMap(({ ports }) => [...ports.values()]).toSorted((a, b) => a - b);
   return [

@@ -1,19 +1,19 @@
-// Hears from the kernel when somebody changes what the packet rules stand on: a flush of the whole ruleset, a firewall's reload, an engine that
-// makes its chains anew, a container that joins the bridge. Each watch is one program that costs nothing while nothing changes. It says only
-// that a look is worthwhile.
+// Watches the kernel for changes that affect davit's firewall rules: a ruleset flush, a firewall reload, Docker
+// recreating its chains, or a container joining the bridge. Each watcher runs one monitor process, which costs nothing
+// while idle. It only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { TABLE } from "./names.ts";
 
-/** Changes come in flocks: one look after the last of them, or in between if they do not end. */
+/** Events arrive in bursts. The callback runs after the last one, or after the maximum delay if they continue. */
 const QUIET_MS = 100;
 const LATEST_MS = 500;
-/** A monitor that ended, for want of room for a burst of events for example, is started again. */
+/** Delay before restarting a monitor that exited, for example because a burst of events overflowed its buffer. */
 const RESTART_MS = 1_000;
 
-/** What tells of changes, line by line, and which lines matter. */
+/** A command that prints one line per change, and a filter for the relevant lines. */
 export type Monitor = {
   readonly argv: readonly [string, ...string[]];
   readonly isWorthALook: (line: string) => boolean;
@@ -23,12 +23,15 @@ const RULES = new RegExp(
   `^delete table ${TABLE}\\b|^(add|delete) (table|chain|rule) \\S+ filter\\b.*DOCKER|^delete table|docker-bridges`,
 );
 
-/** Rules of ours may be gone. */
+/** Matches changes that may have removed davit's rules. */
 export const RULE_CHANGES: Monitor = { argv: ["nft", "monitor"], isWorthALook: (line) => RULES.test(line) };
 
 const LINKS = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
 
-/** The containers' bridge, or a port of it, came or changed. What goes takes all of its own with it. */
+/**
+ * Matches when the containers' bridge or one of its ports is added or changed. Removals need no action, because an
+ * interface's settings are removed with it.
+ */
 export const BRIDGE_CHANGES: Monitor = { argv: ["ip", "monitor", "link"], isWorthALook: (line) => LINKS.test(line) };
 
 export class KernelWatch {
@@ -37,7 +40,7 @@ export class KernelWatch {
   readonly #onChange: () => void;
   #process: ChildProcess | undefined;
   #timer: Timer | undefined;
-  /** When the first change came that nobody has looked at, boot time. */
+  /** Time (since boot) of the first change that has not been reported yet. */
   #sinceMs: number | undefined;
   #isClosed = false;
 

@@ -1,4 +1,4 @@
-// The firewall part's host as it is: nft, ip, bridge, iptables, and the kernel's files.
+// Implements FirewallHost on Linux with nft, ip, bridge, iptables and the files in /proc and /sys.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
@@ -14,12 +14,18 @@ import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kerne
 
 const BRIDGED_PACKETS = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 const TIME_WAIT = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
-/** Sooner than any client comes back to a port: one with 28,000 of them that makes 3,000 connections a second needs nine. */
+/**
+ * Shorter than the time until a client reuses a source port: with 28,000 ports and 3,000 connections per second, that
+ * takes nine seconds.
+ */
 const TIME_WAIT_SECONDS = 5;
 const PORTS = `/sys/class/net/${BRIDGE}/brif`;
-/** Asking the old backend would make its tables, which then stand beside the new ones for good: only where it is in use. */
+/**
+ * Lists the iptables-legacy tables in use. Only those are queried, because a query would create the table, which then
+ * stays next to the nftables ones.
+ */
 const LEGACY_TABLES = "/proc/net/ip_tables_names";
-/** A table of thousands of services, on a machine that is busy. */
+/** Long enough to load a table with thousands of services on a busy machine. */
 const LOAD_TIMEOUT_MS = 30_000;
 
 export class LinuxHost implements FirewallHost {
@@ -57,9 +63,10 @@ export class LinuxHost implements FirewallHost {
   }
 
   /**
-   * Replies to the host's own loopback are let in. Programs of the host get as far as the rule that leads them to an endpoint; the link that
-   * the route names is never used, and is not the bridge, or the kernel would tell containers to look for services on it themselves.
-   * All of it is for hosts without a container, too: they have no bridge, and speak as nodes.
+   * Enables route_localnet, so that replies to the host's loopback addresses are accepted. Adds a route for service
+   * addresses, so that connections from the host reach the NAT rules. The route's interface is never used; it is not
+   * the bridge, or the kernel would send ICMP redirects to containers. A host without containers has no bridge and uses
+   * its mesh address as the source.
    */
   async prepareLinks(places: Places, hasBridge: boolean): Promise<void> {
     const links = [BRIDGE, MESH_LINK, TUNNEL_LINK];
@@ -73,20 +80,24 @@ export class LinuxHost implements FirewallHost {
     await this.#run(["ip", "-4", "route", "flush", "proto", String(SERVICE_ROUTE_PROTOCOL)]);
   }
 
-  /** Without it a container that calls its own service and is chosen itself gets no answer, and the kernel has no default for it. */
+  /**
+   * Without hairpin mode, a container that connects to its own service and is chosen as the endpoint gets no reply. The
+   * kernel has no setting to enable it by default.
+   */
   async setHairpin(): Promise<void> {
     const ports = await portsWithoutHairpin();
     if (ports.length === 0) return;
     const batch = ports.map((port) => `link set dev ${port} hairpin on\n`).join("");
     const end = await this.#run(["bridge", "-force", "-batch", "-"], { stdin: batch });
-    // a container that ended meanwhile took its port with it: the others were set all the same
+    // The command fails if a container exited meanwhile and its port is gone. The other ports are still set.
     if (end.exitCode === 0 || (await portsWithoutHairpin()).length === 0) return;
     throw new DavitError("unavailable", `cannot let containers connect to themselves: ${end.stderr.trim()}`);
   }
 
   /**
-   * The engine clears the table when a container ends: it reads all of it, and then names what it deletes by ports and number. A client that comes
-   * back to one of these ports meanwhile has an entry in the same place, with the same number, and would lose its connection.
+   * When a container exits, Docker reads the whole conntrack table and then deletes the container's entries by ports
+   * and id. A client that reuses one of these ports meanwhile gets an entry with the same ports and id, and would lose
+   * its connection. Short-lived TIME_WAIT entries make that unlikely.
    */
   async shortenTimeWait(): Promise<string | undefined> {
     return Number(await read(TIME_WAIT)) <= TIME_WAIT_SECONDS ? undefined : write(TIME_WAIT, String(TIME_WAIT_SECONDS));
@@ -129,7 +140,7 @@ export class LinuxHost implements FirewallHost {
   }
 }
 
-/** Hands a text to the kernel as one transaction; what was said against it. */
+/** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
 export async function loadRules(run: HostCommand, rules: string): Promise<string | undefined> {
   const end = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
   return end.exitCode === 0 ? undefined : end.stderr.trim().slice(0, 1_000) || `exit code ${end.exitCode}`;

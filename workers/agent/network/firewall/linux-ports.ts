@@ -1,5 +1,5 @@
-// The bridge's ports as they are on the host, and whose they are: the engine says who is on the bridge, with which address, and where a
-// container's network lies; the kernel says which link leads there.
+// Lists the bridge's ports on Linux and maps them to containers. Docker reports the containers on the bridge, their
+// addresses and their network namespaces. The kernel reports which host interface leads to each namespace.
 
 import { readdir, readFile } from "node:fs/promises";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
@@ -42,13 +42,16 @@ export class LinuxPorts implements PortHost {
     return network?.members ?? [];
   }
 
-  /** The path of its network is the engine's own, not a process's: a number that another process has by now would name the wrong one. */
+  /**
+   * Enters the namespace through Docker's path, not through a process id. The id may have been reused by another
+   * process.
+   */
   async linkOf(containerId: string): Promise<number | undefined> {
     const end = await this.#runInside(containerId, ["ip", "-o", "link", "show", "dev", "eth0"]);
     return end?.exitCode === 0 ? readPeer(end.stdout) : undefined;
   }
 
-  /** What it asks Docker's resolver is answered by the node's. */
+  /** Redirects the container's queries for Docker's embedded resolver to the node's resolver. */
   async seated(containerId: string): Promise<void> {
     const script = `echo 1 > ${LOOPBACK_ROUTING} && nft -f -`;
     try {
@@ -74,7 +77,7 @@ export class LinuxPorts implements PortHost {
   }
 }
 
-/** `12: eth0@if13: <BROADCAST,…`: the number of its other end, on the host. */
+/** Parses a line such as `12: eth0@if13: <BROADCAST,…` and returns the index of the veth peer on the host (13). */
 export function readPeer(line: string): number | undefined {
   const [, peer] = /^\d+: eth0@if(\d+): /.exec(line) ?? [];
   return peer === undefined ? undefined : Number(peer);

@@ -1,5 +1,6 @@
-// Who may call whom: a set of addresses for each network, a chain for each combination of networks that says where their members may go, and one for each service
-// that narrows who may call it. The same sets are on every node, so both ends judge; an address that nobody knows reaches nothing. Pure.
+// Plans the rules that decide which containers may connect to each other. Each network gets an address set, each
+// combination of networks a chain of allowed destinations, and each service with a policy a chain of allowed clients.
+// All nodes have the same sets, so both ends of a connection check it. An unknown address can reach nothing. Pure.
 
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
@@ -11,7 +12,10 @@ export type Membership = {
   readonly chains: ReadonlyMap<string, Chain>;
 };
 
-/** A connection that came by a port that somebody published, davit or the engine, and not by a service's address. */
+/**
+ * Matches connections that entered through a port published by davit or Docker, not through a service address. The
+ * service pool must be appended.
+ */
 export const CAME_BY_PORT = "ct status dnat ct original ip daddr != ";
 
 export function planMembership(view: NetworkView, servicePool: string): Membership {
@@ -49,7 +53,7 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
   return { sets, chains };
 }
 
-/** The set of a calling service's addresses, of those that a policy names. */
+/** Returns the name of the address set of a client service that a policy names. */
 export function callerSet(serviceId: string): string {
   return objectName("caller", serviceId);
 }
@@ -58,7 +62,7 @@ function addressSet(addresses: Iterable<string>): NamedSet {
   return { type: "ipv4_addr", elements: elementsOf(addresses) };
 }
 
-/** Other members of its networks; the world by any network that is not internal. */
+/** Allows traffic to members of the same networks, and to the outside unless all those networks are internal. */
 function sendingRules(networks: readonly string[], internal: ReadonlySet<string>): readonly string[] {
   const isClosed = networks.length > 0 && networks.every((network) => internal.has(network));
   return [
@@ -67,7 +71,10 @@ function sendingRules(networks: readonly string[], internal: ReadonlySet<string>
   ];
 }
 
-/** Ends in a refusal: the chain returns for callers that it lets through, who then are judged by their networks like all others. */
+/**
+ * Enforces a service's policy. For allowed clients the chain returns, and their networks are then checked as usual. All
+ * others are rejected.
+ */
 function narrowingRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: string): readonly string[] {
   const allowed = policy.flatMap(({ from, ports }) =>
     (["tcp", "udp"] as const).flatMap((protocol) => {

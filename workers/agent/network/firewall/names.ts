@@ -1,9 +1,12 @@
-// Names and numbers of the packet rules in a host's kernel. Data only.
+// Defines the table name, marks and route protocol number that davit's firewall uses in the kernel.
 
 export const TABLE = "ip davit";
-/** Packets that the guards let through carry it, so that the engine's own firewall can be told to let them through too. */
+/** Marks packets that the isolation chains accepted, so that a rule in Docker's firewall can accept them too. */
 export const PASSED_MARK = 0x20000;
-/** Connections to services that may fall asleep. A mark of connections, where the others are of packets. */
+/** Marks connections to scale-to-zero services. This is a connection mark; the other marks are set on packets. */
 export const CALLED_MARK = 0x40000;
-/** Origin of the route to services' addresses, by which it is found again: not the mesh's, which takes away what it does not know. */
+/**
+ * The protocol number that identifies the route to service addresses. It differs from the mesh's number, because the
+ * mesh removes unknown routes that have its number.
+ */
 export const SERVICE_ROUTE_PROTOCOL = 74;

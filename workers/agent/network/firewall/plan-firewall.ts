@@ -1,5 +1,5 @@
-// The whole table of a node, from what it must know: where connections are led (doors.ts), how addresses are carried (translation.ts),
-// who may call whom (membership.ts), and the chains that judge by it (guards.ts). Pure.
+// Plans a node's complete nftables table from its network view. It combines load balancing (service-chains.ts), NAT and
+// marks (translation.ts), network membership (membership.ts) and the filter chains (isolation-rules.ts). Pure.
 
 import { bindablePorts, isAnyAddress } from "../../../../src/core/model/published-port.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
@@ -12,7 +12,7 @@ import { TABLE } from "./names.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
 import { translation } from "./translation.ts";
 
-/** Throws `unavailable` while the mesh does not list the node. */
+/** Throws `unavailable` if the mesh does not list this node yet. */
 export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
   const places = placesOf(view, facts);
   const doors = planDoors(view);

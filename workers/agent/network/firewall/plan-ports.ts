@@ -1,13 +1,16 @@
-// Which port of the bridge may speak under which address: a table of its own, `bridge davit`, where a frame is seen before the bridge learns or
-// forwards anything. A port that nobody has seated yet is judged by its node's subnet alone, as all are in `ip davit`. Pure.
+// Plans the anti-spoofing rules that restrict each bridge port to its container's IP and MAC address. They have their
+// own table, `bridge davit`, which sees a frame before the bridge learns from it or forwards it. A port whose container
+// is not identified yet is checked only against the node's subnet, like all ports in `ip davit`. Pure.
 
 import type { Ruleset } from "./ruleset.ts";
 
-/** The port of one container: its link on the host, by name and number, and what the engine gave the container. */
+/**
+ * The bridge port of one container: the name and index of its host interface, and the addresses that Docker assigned.
+ */
 export type Seat = {
   readonly containerId: string;
   readonly port: string;
-  /** Number of the link; a name comes again, a number does not. */
+  /** The interface index. Names are reused, but indexes are not. */
   readonly index: number;
   readonly address: string;
   readonly mac: string;
@@ -15,7 +18,9 @@ export type Seat = {
 
 export const PORT_TABLE = "bridge davit";
 
-/** ARP that only asks whether an address is free names none (0.0.0.0), and tells neighbours nothing. */
+/**
+ * Plans the table. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot change a neighbour's cache.
+ */
 export function planPorts(seats: readonly Seat[]): Ruleset {
   const elements = (key: (seat: Seat) => string): ReadonlyMap<string, string> =>
     new Map(seats.map((seat) => [key(seat), ""] as const).toSorted(([a], [b]) => (a < b ? -1 : 1)));

@@ -1,5 +1,6 @@
-// Keeps each container at its own address: looks which ports the bridge has, asks the engine whose a new one is, and seats it. It closes what
-// is known to be wrong and nothing else: a port that cannot be told yet, or an engine that does not answer, leaves that port as it was.
+// Stops containers from using each other's addresses. It lists the bridge's ports, asks Docker which container each new
+// port belongs to, and adds anti-spoofing rules for it. It blocks only traffic that is known to be wrong: a port stays
+// unrestricted while it cannot be identified or Docker does not respond.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { NetworkMember } from "../../../../src/ports/container-engine.ts";
@@ -8,15 +9,15 @@ import { planPorts, type Seat } from "./plan-ports.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 export interface PortHost {
-  /** Ports of the containers' bridge: numbers of the links, by name. */
+  /** Returns the ports of the containers' bridge, as a map from interface name to index. */
   ports(): Promise<ReadonlyMap<string, number>>;
-  /** Who the engine says is on the bridge. */
+  /** Returns the containers that Docker lists on the bridge. */
   members(): Promise<readonly NetworkMember[]>;
-  /** Number of the link on the host that leads into this container; undefined when it has none, or ends. */
+  /** Returns the index of the host interface that leads into a container. Undefined if it has none or is exiting. */
   linkOf(containerId: string): Promise<number | undefined>;
-  /** Told of each container once its port is known; never rejects. Absent: nobody wants to know. */
+  /** Optional. Called once per container when its port is identified. Never rejects. */
   seated?(containerId: string): Promise<void>;
-  /** Hands a text to the kernel as one transaction. Undefined when it is in force, else what was said. */
+  /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
   load(rules: string): Promise<string | undefined>;
 }
 
@@ -24,7 +25,7 @@ export class PortGuard {
   readonly #host: PortHost;
   readonly #log: Log;
   #seats: readonly Seat[] = [];
-  /** Ports as they were when nothing was left to ask about them. */
+  /** The list of ports at the last check that identified all of them. */
   #settled: string | undefined;
   #inForce: Ruleset | undefined;
   #trouble: string | undefined;
@@ -36,19 +37,22 @@ export class PortGuard {
     this.#log = log;
   }
 
-  /** Why a container may send under another's address, in words. */
+  /** Explains why spoofing is currently not prevented. Undefined if the last check succeeded. */
   get trouble(): string | undefined {
     return this.#trouble;
   }
 
-  /** Each port that was seen is known to be a container's, and kept at its address. */
+  /** Whether every port has been matched to a container and restricted to its address. */
   get isSettled(): boolean {
     return this.#settled !== undefined && this.#inForce !== undefined && this.#trouble === undefined;
   }
 
-  /** Seats ports that came, and forgets those that went. Never rejects: what is in the way is the trouble, and is looked at again. */
+  /**
+   * Adds rules for new ports and removes those of removed ports. Never rejects: a failure is exposed as `error`, and
+   * the next call retries.
+   */
   async look(): Promise<void> {
-    // what came during a look may have come too late for it
+    // A run that is in progress may have missed this change, so another run follows it.
     this.#again = true;
     if (this.#isLooking) return;
     this.#isLooking = true;
@@ -67,7 +71,7 @@ export class PortGuard {
     }
   }
 
-  /** Somebody took the table away: the next look makes it anew. */
+  /** Called when another program has removed the table. The next reconcile recreates it. */
   lost(): void {
     this.#inForce = undefined;
   }
@@ -99,7 +103,10 @@ export class PortGuard {
     return found;
   }
 
-  /** A difference that the kernel refuses was made from what is not there: then the whole is. */
+  /**
+   * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
+   * table is reloaded.
+   */
   async #putIntoForce(next: Ruleset): Promise<void> {
     const difference = this.#inForce === undefined ? undefined : renderDifference(this.#inForce, next);
     this.#inForce = undefined;

@@ -1,18 +1,18 @@
-// One table of the kernel's packet filter as data: named sets and maps with their elements, named chains with their rules. It is rendered
-// whole, for a table that is made or replaced, or as the difference to the one that is in force. Either text is one transaction. Pure.
+// Models one nftables table as data: named sets, maps and chains. Renders it either in full, to create or replace the
+// table, or as the difference to the loaded table. Both forms load as one transaction. Pure.
 
-/** Sets and maps: `elements` by key, the value of a set's element being "". */
+/** A set or a map. `elements` maps keys to values; in a plain set every value is "". */
 export type NamedSet = { readonly type: string; readonly elements: ReadonlyMap<string, string> };
-/** `hook` of a base chain: `type filter hook forward priority -10; policy accept;`. */
+/** Only base chains have a `hook`, such as `type filter hook forward priority -10; policy accept;`. */
 export type Chain = { readonly hook?: string; readonly rules: readonly string[] };
 export type Ruleset = {
-  /** Family and name, `ip davit`. */
+  /** Family and name, such as `ip davit`. */
   readonly table: string;
   readonly sets: ReadonlyMap<string, NamedSet>;
   readonly chains: ReadonlyMap<string, Chain>;
 };
 
-/** A set or map is a map exactly if its type names what it maps to. */
+/** It is a map if its type includes a value type. */
 function kindOf(set: NamedSet): "map" | "set" {
   return set.type.includes(" : ") ? "map" : "set";
 }
@@ -21,7 +21,7 @@ function renderElements(elements: Iterable<readonly [string, string]>, separator
   return [...elements].map(([key, value]) => (value === "" ? key : `${key} : ${value}`)).join(separator);
 }
 
-/** The text that makes this table, and nothing else, whatever is there under its name. */
+/** Renders the commands that replace any existing table of this name with exactly this one. */
 export function renderRuleset(ruleset: Ruleset): string {
   const lines = [`table ${ruleset.table}`, `delete table ${ruleset.table}`, `table ${ruleset.table} {`];
   for (const [name, set] of ruleset.sets) {
@@ -35,7 +35,10 @@ export function renderRuleset(ruleset: Ruleset): string {
   return `${lines.join("\n")}\n}\n`;
 }
 
-/** The text that turns `old` into `next`; empty when they are the same, undefined when only a replacement of the whole will do. */
+/**
+ * Renders the commands that turn `old` into `next`. Returns an empty string if they are equal, and undefined if the
+ * table must be replaced in full.
+ */
 export function renderDifference(old: Ruleset, next: Ruleset): string | undefined {
   if (old.table !== next.table || !canBeChanged(old, next)) return undefined;
   const { table } = next;
@@ -56,7 +59,7 @@ export function renderDifference(old: Ruleset, next: Ruleset): string | undefine
   return lines.length === 0 ? "" : `${lines.join("\n")}\n`;
 }
 
-/** Hooks and types are given to a chain or a set when it is made. */
+/** A chain's hook and a set's type are fixed at creation, so they must not differ. */
 function canBeChanged(old: Ruleset, next: Ruleset): boolean {
   const hooks = new Set(
     [...old.chains, ...next.chains].flatMap(([name, chain]) => (chain.hook === undefined ? [] : [name])),
@@ -68,7 +71,7 @@ function canBeChanged(old: Ruleset, next: Ruleset): boolean {
 }
 
 function chainChanges(table: string, name: string, old: Chain | undefined, next: Chain): readonly string[] {
-  // nearly all are: nothing is made for those
+  // Fast path: nearly all chains are unchanged.
   if (old?.rules.length === next.rules.length && old.rules.every((rule, at) => rule === next.rules[at])) return [];
   const rules = next.rules.map((rule) => `add rule ${table} ${name} ${rule}`);
   return old === undefined ? rules : [`flush chain ${table} ${name}`, ...rules];

@@ -1,5 +1,6 @@
-// Chains that change addresses and marks: who enters by a door is led to an endpoint; a client's own address is carried through the tunnel by
-// marks, and replies find back the way they came; what would not find back gets an address of the node's. Pure.
+// Plans the chains that do NAT and set marks. They send connections for service addresses and published ports to an
+// endpoint. Marks route replies back through the node where the connection entered, which preserves the client's
+// address. Traffic whose replies could not return is given the node's address. Pure.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelAddress } from "../mesh/names.ts";
@@ -9,12 +10,15 @@ import type { Chain } from "./ruleset.ts";
 
 const ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
 
-/** Hooks in the order in which a packet meets them. */
+/** Returns the base chains in the order in which a packet passes them. */
 export function translation(places: Places): readonly (readonly [string, Chain])[] {
   const { pool } = places;
   const atHost = `ip daddr != ${pool} fib daddr type local`;
   const toPublished = TO_PUBLISHED.map((rule) => `${atHost} ${rule}`);
-  /** With encryption off the tunnel carries all traffic between nodes: containers' own connections then enter nowhere. */
+  /**
+   * Matches packets that entered the cluster on another node. Without encryption the tunnel also carries traffic
+   * between containers, which must not match.
+   */
   const byTunnel = `iifname "${TUNNEL_LINK}"${places.isEncrypted ? "" : ` ip saddr != ${pool}`}`;
   const byMask = `ct mark & ${hex(PEER_MASK)}`;
   const zones = places.peers.map((number) => `${tunnelAddress(number)} : ${number}`);
@@ -50,8 +54,9 @@ export function translation(places: Places): readonly (readonly [string, Chain])
 }
 
 /**
- * A client may use one port towards two nodes at once: two connections, which are the same one to the container that both lead to. In a zone for
- * each node that was entered they are told apart, and since replies have no zone, the kernel gives the later one another port.
+ * A client can use the same source port for connections to two nodes. If both are forwarded to the same container, they
+ * look identical there. One conntrack zone per entry node keeps them apart, and because replies have no zone, the
+ * kernel gives the later connection another port.
  */
 function partingEntries(byTunnel: string, zones: readonly string[]): Chain {
   return {
@@ -61,8 +66,10 @@ function partingEntries(byTunnel: string, zones: readonly string[]): Chain {
 }
 
 /**
- * A container that was led to itself answers itself. Loopback addresses mean the node only. A node that calls a published port of another must
- * not come out of the tunnel on itself with its own address; programs of the host have addresses that the mesh does not carry.
+ * Returns the source NAT rules. They cover a container that is balanced to itself, and loopback addresses, which are
+ * valid only on this node. A node that connects to another node's published port must not get the packet back through
+ * the tunnel with its own source address. The addresses of host programs are not routed in the mesh. Containers'
+ * traffic to the outside is masqueraded.
  */
 function leavingRules({ pool, subnet, self, isEncrypted }: Places): readonly string[] {
   const asNode = `snat to ${self.meshAddress}`;

@@ -1,5 +1,5 @@
-// Requests to a service's routes as the proxy wrote them to the journal, for whoever asks: the last ones, then those that come. The journal is the
-// host's own, with its own limits; a line of another service is never told.
+// Reads a service's access log from the ingress proxy's entries in the host's journal: first the latest lines, then new
+// ones. The journal's own retention limits apply. Lines of other services are never returned.
 
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -7,28 +7,31 @@ import { INGRESS_UNIT } from "./proxy-unit.ts";
 
 /** One request. */
 export type AccessLine = {
-  /** ISO 8601. */
+  /** Time of the request, in ISO 8601. */
   readonly at: string;
   readonly text: string;
 };
 
 export type AccessQuery = {
-  /** Full name. */
+  /** The service's full name. */
   readonly service: string;
-  /** Only so many of the last ones. */
+  /** The maximum number of past lines. */
   readonly tail: number;
-  /** Only later ones; milliseconds since 1970. */
+  /** Returns only lines after this time, in Unix milliseconds. */
   readonly sinceMs?: number;
   readonly follow: boolean;
 };
 
-/** A journal of other services' lines is not read to its beginning for one that has none. */
+/** Limits the search, so that a service without requests does not cause a scan of the whole journal. */
 const MAX_SCANNED = 200_000;
 
-/** As the proxy's log format has it: client, service, host, request, status, bytes, two times, server. */
+/** The proxy's log format: client, service, host, request, status, bytes, time to first byte, total time, server. */
 const LINE = /^(\S+) (\S+) "((?:[^"\\]|\\.)*)" "([^"]*)" (\d+) (\d+) (-?\d+) (-?\d+) (\S+)$/;
 
-/** What a line of the journal (as JSON) tells of a request to this service; undefined when it tells of something else. `cursor`: where it stands. */
+/**
+ * Parses a JSON journal entry. Returns undefined unless it is a request to this service. `cursor` is the entry's
+ * position in the journal.
+ */
 export function parseAccessLine(
   json: string,
   service: string,
@@ -52,12 +55,15 @@ export function parseAccessLine(
   };
 }
 
-/** -1: it did not come to it. */
+/** The proxy logs -1 for a phase that the request did not reach. */
 function shown(ms: string | undefined): string {
   return ms === undefined || ms.startsWith("-") ? "-" : ms;
 }
 
-/** The last lines, oldest first, then, when following, each as it comes. Resolves at their end, or soon after `signal` aborts. */
+/**
+ * Passes the latest lines to `onLine`, oldest first, and then new lines if `follow` is set. Resolves after the last
+ * line, or soon after `signal` aborts.
+ */
 export async function readAccessLog(
   query: AccessQuery,
   onLine: (line: AccessLine) => Promise<void>,
@@ -85,7 +91,7 @@ export async function readAccessLog(
   }
 }
 
-/** Lines of the proxy's journal; the reader that stops early, or goes, ends the program. */
+/** Yields the lines of the proxy's journal. journalctl is killed when the consumer stops early or `signal` aborts. */
 async function* journal(argv: readonly string[], signal: AbortSignal): AsyncGenerator<string> {
   const program = spawn("journalctl", ["-u", INGRESS_UNIT, "-o", "json", "--no-pager", "--quiet", ...argv], {
     stdio: ["ignore", "pipe", "ignore"],

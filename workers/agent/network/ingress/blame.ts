@@ -1,10 +1,14 @@
-// Which route or certificate makes the proxy refuse its settings: it is left out, with the reason, so that the others go on. Pure.
+// Finds the backend or certificate that makes HAProxy reject its configuration. The caller leaves it out and reports
+// the reason, so the other routes keep working. Pure.
 
 export type Blame =
   | { readonly kind: "backend"; readonly name: string; readonly reason: string }
   | { readonly kind: "certificate"; readonly file: string; readonly reason: string };
 
-/** From what `haproxy -c` said about a text; undefined when it is about no part of it alone. */
+/**
+ * Finds the source of an error in the output of `haproxy -c`. Returns undefined if the error is not about a single
+ * backend or certificate.
+ */
 export function blameFor(said: string, config: string, certificateFiles: readonly string[]): Blame | undefined {
   const alerts = said.split("\n").filter((line) => line.includes("[ALERT]") || line.includes("error"));
   for (const line of alerts) {
@@ -18,7 +22,7 @@ export function blameFor(said: string, config: string, certificateFiles: readonl
   return undefined;
 }
 
-/** The backend that a line, counted from 1, belongs to; its user list counts as part of it. */
+/** Returns the backend that contains a line (counted from 1). A backend's user list counts as part of it. */
 function sectionAt(config: string, line: number): string | undefined {
   const above = config.split("\n").slice(0, line).toReversed();
   for (const text of above) {

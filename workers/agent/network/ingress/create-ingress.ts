@@ -1,4 +1,4 @@
-// The ingress part with what it needs of the real host.
+// Creates the ingress controller with the real host's files, systemd unit and proxy socket.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Hasher } from "../../../../src/ports/hasher.ts";
@@ -11,7 +11,7 @@ import { createProxySocket } from "./proxy-socket.ts";
 import { ProxyUnit, UNIT_DIRECTORY } from "./proxy-unit.ts";
 import type { IngressPaths } from "./render-config.ts";
 
-/** `stateDir`: the agent's own directory on the disk. */
+/** `stateDir` is the agent's state directory. */
 export function createIngress(ports: {
   readonly stateDir: string;
   readonly run: HostCommand;

@@ -1,14 +1,17 @@
-// The ingress's ports in the firewall that the host runs itself. Connections to the proxy end on the host, so ufw and firewalld judge them: without a
-// rule callers would time out, and nothing on the node would show it. Rules that refuse stay: ours come after them.
+// Opens ports 80 and 443 in the host's own firewall (ufw or firewalld), which filters connections to the ingress proxy.
+// Without a rule, clients would time out and the node would show no error. davit's rules are added last, so the user's
+// deny rules still apply.
 
 import type { HostCommand } from "../run-command.ts";
 
 const COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
-/** Rich rules are nobody else's by accident: what is taken away later was ours. */
+/**
+ * These rich rules are too specific to match a user's rule by accident, so removing them later removes only davit's.
+ */
 const RICH_RULES = [80, 443].map((port) => `rule priority="32000" port port="${port}" protocol="tcp" accept`);
 
-/** Opens them where such a firewall is active. Gives what is wrong and what to do, in words; undefined when nothing is. */
+/** Opens the ports in each active firewall. On failure, returns a message with the problem and the command to run. */
 export async function openPorts(run: HostCommand): Promise<string | undefined> {
   for (const { name, commands } of await planPorts(run, "open")) {
     for (const argv of commands) {
@@ -21,7 +24,7 @@ export async function openPorts(run: HostCommand): Promise<string | undefined> {
   return undefined;
 }
 
-/** Takes the rules away again; those that are gone already are no fault. */
+/** Removes the rules. Rules that no longer exist are ignored. */
 export async function closePorts(run: HostCommand): Promise<void> {
   for (const { commands } of await planPorts(run, "close")) for (const argv of commands) await run(argv);
 }
@@ -37,7 +40,7 @@ async function planPorts(run: HostCommand, what: "open" | "close"): Promise<read
   const ufwArgv =
     what === "open" ? ["ufw", ...UFW_RULE, "comment", COMMENT] : ["ufw", "--force", "delete", ...UFW_RULE];
   const verb = what === "open" ? "--add-rich-rule" : "--remove-rich-rule";
-  // the permanent rules and those in force are two lists
+  // firewalld keeps runtime and permanent rules separately.
   const rich = RICH_RULES.flatMap((rule) =>
     [[], ["--permanent"]].map((list) => ["firewall-cmd", "--quiet", ...list, `${verb}=${rule}`]),
   );

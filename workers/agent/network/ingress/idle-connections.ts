@@ -1,5 +1,5 @@
-// Closes the connections that the proxy keeps open to tasks that left, as soon as their last request is over. A task waits for its open
-// connections before it stops.
+// Closes the proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task waits
+// for its open connections before it stops, so they would delay it.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { OneByOne } from "../../../../src/core/model/one-by-one.ts";
@@ -8,12 +8,15 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { RunningProxy } from "./running-proxy.ts";
 
 const FIRST_LOOK_MS = 100;
-/** Each look comes after twice the time, up to this: a request that outlives the first looks is a long one. */
+/**
+ * The delay doubles after each check, up to this limit. A request that outlasts the first checks is likely to be a long
+ * one.
+ */
 const LONGEST_PAUSE_MS = 2_000;
 
 export class IdleConnections {
   readonly #proxy: RunningProxy;
-  /** Nobody else may change servers meanwhile. */
+  /** Prevents concurrent changes to the proxy's servers. */
   readonly #turns: OneByOne;
   readonly #clock: Clock;
   readonly #log: Log;
@@ -26,7 +29,7 @@ export class IdleConnections {
     this.#log = log;
   }
 
-  /** Looks soon, and again as long as servers that were taken out have connections. */
+  /** Schedules a check, and repeats it while removed servers still have connections. */
   close(delayMs: number = FIRST_LOOK_MS): void {
     this.#timer?.cancel();
     this.#timer = this.#clock.after(delayMs, () => {

@@ -1,21 +1,22 @@
-// The proxy's files: settings, maps, certificates. Written only when they differ, at once whole, readable by root alone.
+// Stores the ingress proxy's configuration, maps and certificates. Files are written atomically, only when their
+// content differs, and are readable only by root.
 
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 
 export interface IngressFiles {
-  /** Undefined when it is not there. */
+  /** Returns undefined if the file does not exist. */
   read(name: string): Promise<string | undefined>;
-  /** False when it was so already. On the disk when it resolves. */
+  /** Returns false if the file already had this content. The content is synced to disk when it resolves. */
   write(name: string, text: string): Promise<boolean>;
-  /** Names in a directory; none when it is not there. */
+  /** Lists the names in a directory. Returns an empty list if it does not exist. */
   list(directory: string): Promise<readonly string[]>;
   remove(name: string): Promise<void>;
-  /** Takes all of them away. */
+  /** Removes all files. */
   clear(): Promise<void>;
 }
 
-/** Files below a directory of the host. */
+/** Creates the store for the files under a directory on the host. */
 export function createIngressFiles(directory: string): IngressFiles {
   return {
     read: (name) => readIfThere(join(directory, name)),

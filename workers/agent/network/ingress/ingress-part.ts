@@ -1,6 +1,6 @@
-// The node's HTTP door: keeps the proxy's files true, has it run while there is something to serve, brings the running one to the same, and
-// reloads it when a route asks for what cannot come otherwise, at most once a minute. What is wrong with one route, one certificate or this
-// host's ports is told, and holds up nothing else.
+// Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there is something to
+// serve, and applies changes at run time. Changes that need a reload are applied at most once a minute. A problem with
+// one route, one certificate or the host's ports is reported and blocks nothing else.
 
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -35,14 +35,17 @@ import { Refusals } from "./refusals.ts";
 import { type KnownCertificate, RunningProxy, type Served, type Target } from "./running-proxy.ts";
 import { type Wanted, type WantedCertificate, wantedOf } from "./wanted.ts";
 
-/** Clients with open connections notice a reload: those that come together are one. */
+/** A reload affects clients with open connections, so changes within this interval share one reload. */
 export const RELOAD_EVERY_MS = 60_000;
-/** How often it is looked whether the host's firewall lets callers in. */
+/** How often the ports are opened again in the host's firewall. */
 const OPEN_EVERY_MS = 600_000;
-/** From the request to reload until the new worker answers. */
+/** How long the new worker may take to respond after a reload is requested. */
 const RELOADED_WITHIN_MS = 15_000;
 const LOOK_MS = 50;
-/** What a worker of before a reload counts after the last look at it is not seen. */
+/**
+ * Interval between samples of the traffic counters. After a reload, traffic that an old worker handles after its last
+ * sample is not counted.
+ */
 const MEASURE_EVERY_MS = 10_000;
 const LAYOUT_FILE = "layout.json";
 const CERTIFICATES = "certificates";
@@ -51,15 +54,15 @@ const PORTS = ["80/tcp", "443/tcp"] as const;
 export type IngressContext = {
   readonly paths: IngressPaths;
   readonly files: IngressFiles;
-  /** Of the agent itself: what is counted outlives the proxy's own files. */
+  /** The agent's state files. Traffic statistics are stored there so that they outlive the proxy's files. */
   readonly stateFiles: IngressFiles;
   readonly unit: ProxyUnit;
   readonly socket: ProxySocket;
   readonly clock: Clock;
   readonly log: Log;
-  /** A digest in hex. */
+  /** Returns a hex digest. */
   readonly hash: (text: string) => string;
-  /** Takes one look at the host's ports; then says who holds one. */
+  /** Takes a snapshot of the host's listening ports. The returned function names the process that uses a port. */
   readonly portOwners: () => (port: string) => string | undefined;
 };
 
@@ -73,7 +76,7 @@ export class IngressPart implements NetworkPart {
   #layout: Layout | undefined;
   #reloadedAtMs: number | undefined;
   #openedAtMs = Number.NEGATIVE_INFINITY;
-  /** Why callers may not get through the host's firewall. */
+  /** Why the host's firewall may be blocking clients. */
   #closed: string | undefined;
   #reloadTimer: Timer | undefined;
   #view: NetworkView | undefined;
@@ -82,9 +85,9 @@ export class IngressPart implements NetworkPart {
   readonly #meter: Meter;
   #meterTimer: Timer | undefined;
   #measuring: Promise<void> = Promise.resolve();
-  /** What the layout is of. */
+  /** The view that the current backend pool serves. */
   #served: NetworkView | undefined;
-  /** At the last look whether anybody is called. */
+  /** The samples from the previous call of `activeServices`. */
   #samples: ReadonlyMap<string, BackendSample> = new Map();
 
   constructor(context: IngressContext) {
@@ -95,7 +98,7 @@ export class IngressPart implements NetworkPart {
     this.#meter = new Meter({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
   }
 
-  /** What is wrong though all that could be done was done, in words; undefined when nothing is. */
+  /** Describes the problems that remain after the last apply, or is undefined if there are none. */
   get trouble(): string | undefined {
     const all = [...this.#troubles, ...this.#refusals.words];
     return all.length === 0 ? undefined : all.join("; ");
@@ -106,7 +109,7 @@ export class IngressPart implements NetworkPart {
     return this.#turns.run(() => this.#apply(view));
   }
 
-  /** Those of these services that have requests, or had any since the last look. */
+  /** Returns those of the given services that have open requests or had requests since the previous call. */
   async called(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const [view, layout] = [this.#view, this.#layout];
     const sleepers = new Set(services.map(({ serviceId }) => serviceId));
@@ -125,7 +128,10 @@ export class IngressPart implements NetworkPart {
     return [...new Set(called.map(({ serviceId }) => serviceId))];
   }
 
-  /** What was counted of each service that has routes, up to now; up to the last look when the proxy does not answer. */
+  /**
+   * Returns current traffic statistics for each service with routes. If the proxy does not respond, they are as of the
+   * last sample.
+   */
   async figures(): Promise<NodeIngressFigures> {
     await this.#measure();
     const { figures } = this.#meter;
@@ -139,13 +145,13 @@ export class IngressPart implements NetworkPart {
     await this.#turns.run(() => this.#stop());
   }
 
-  /** One at a time, because each adds what came since the one before. */
+  /** Samples run one at a time, because each adds the difference to the previous one. */
   #measure(): Promise<void> {
     this.#measuring = this.#measuring.then(() => this.#take());
     return this.#measuring;
   }
 
-  /** Never rejects: what cannot be counted holds up nothing. */
+  /** Samples the proxy's counters. Never rejects, because statistics must not block anything. */
   async #take(): Promise<void> {
     const [view, layout] = [this.#served, this.#layout];
     this.#meterTimer?.cancel();
@@ -172,15 +178,15 @@ export class IngressPart implements NetworkPart {
   }
 
   /**
-   * Whatever cannot be done is told. Rejects only when a running proxy may still lead requests to a server that no route has any more: that
-   * alone is what others wait for.
+   * Applies a view and records any failure as a problem. Rejects only if a running proxy may still send requests to a
+   * removed server, because task shutdown waits only for that.
    */
   async #apply(view: NetworkView): Promise<void> {
     const all = wantedOf(view);
     this.#troubles = [];
     try {
       if (all.routes.length === 0 && all.challenges.length === 0) return await this.#stop();
-      await this.#measure(); // as long as backends serve whom they did
+      await this.#measure(); // Sample before backends are reassigned.
       await this.#serve(all);
       await this.#openPorts();
       this.#served = view;
@@ -193,7 +199,7 @@ export class IngressPart implements NetworkPart {
     }
   }
 
-  /** Now and then: somebody may have turned a firewall on since. */
+  /** Repeated periodically, because a firewall may have been enabled since the last time. */
   async #openPorts(): Promise<void> {
     const nowMs = this.#context.clock.bootMs();
     if (nowMs >= this.#openedAtMs + OPEN_EVERY_MS) {
@@ -216,14 +222,19 @@ export class IngressPart implements NetworkPart {
       await this.#reloadWhenDue(target, waiting);
   }
 
-  /** What a running proxy can be brought to where the files cannot be written, or nobody can say whether they are right: the disk is full. */
+  /**
+   * Plans what can still be applied to a running proxy when its files cannot be written or validated, for example
+   * because the disk is full.
+   */
   async #unwritten(all: Wanted): Promise<Target> {
     const wanted = this.#refusals.without({ ...all, certificates: [] });
     const layout = await this.#plan(wanted);
     return { wanted, layout, frame: frameSignature(this.#context.paths, layout.frame, this.#context.hash) };
   }
 
-  /** All files, settings last; what the program refuses is left out until it is another. */
+  /**
+   * Writes all files, the configuration last. A route or certificate that HAProxy rejects is left out until it changes.
+   */
   async #write(all: Wanted): Promise<Required<Target>> {
     const { paths, files, hash } = this.#context;
     for (;;) {
@@ -266,12 +277,15 @@ export class IngressPart implements NetworkPart {
     try {
       return text === undefined ? EMPTY_LAYOUT : { ...EMPTY_LAYOUT, ...(JSON.parse(text) as Partial<Layout>) };
     } catch {
-      // a damaged one costs a reload
+      // Starting over after a damaged file only costs a reload.
       return EMPTY_LAYOUT;
     }
   }
 
-  /** What was told, else what the disk has of before; routes whose certificate is still to come have none. */
+  /**
+   * Returns the certificates with their PEM, taken from the view or else from disk. Certificates that are not available
+   * yet are left out.
+   */
   async #known(certificates: readonly WantedCertificate[]): Promise<readonly KnownCertificate[]> {
     const known: KnownCertificate[] = [];
     for (const certificate of certificates) {
@@ -285,7 +299,10 @@ export class IngressPart implements NetworkPart {
     return `${CERTIFICATES}/${name.replace("*", "_")}-${this.#context.hash(hosts.join(" ")).slice(0, 8)}.pem`;
   }
 
-  /** Files by certificate; those that nothing needs any more are removed. A file's name stands for its hosts, so a change of them is a new one. */
+  /**
+   * Writes the certificates and removes unused ones. Returns their paths by certificate name. A file name includes a
+   * hash of the hosts, so changing the hosts creates a new file.
+   */
   async #writeCertificates(certificates: readonly KnownCertificate[]): Promise<ReadonlyMap<string, string>> {
     const { files, paths } = this.#context;
     const byName = new Map<string, string>();
@@ -303,7 +320,10 @@ export class IngressPart implements NetworkPart {
     return byName;
   }
 
-  /** A host that cannot serve says so and serves nothing: no route of it leads to a task that was withdrawn. */
+  /**
+   * Starts the proxy, or records why it cannot start. That is not an error for the caller: a stopped proxy sends no
+   * requests to deregistered tasks.
+   */
   async #start(): Promise<void> {
     const owner = this.#context.portOwners();
     const taken = PORTS.flatMap((port) => {
@@ -373,7 +393,7 @@ export class IngressPart implements NetworkPart {
     }
   }
 
-  /** Kept until the next look, and said once. */
+  /** Records a problem, without duplicates, until the next apply. */
   #note(trouble: string): void {
     if (!this.#troubles.includes(trouble)) this.#troubles = [...this.#troubles, trouble];
   }

@@ -1,43 +1,52 @@
-// Which backend of the proxy serves which route. Backends cannot be made while a proxy runs, so spare ones stand ready for routes without
-// options of their own; a route that finds none, or wants options or more servers, gets a new backend, which a reload brings. A name stands
-// for one text for ever: a proxy that has a backend of that name has it as it must be. Pure.
+// Assigns the proxy's backends to routes. HAProxy cannot add backends at run time, so spare ones are kept ready for
+// routes with default options. A route that finds no spare, has its own options or needs more servers gets a new
+// backend, which requires a reload. A backend's name identifies its configuration, so a running backend with that name
+// is always up to date. Pure.
 
 import type { BackendInput } from "./render-backend.ts";
 
 export type Backend = {
   readonly name: string;
-  /** Digest of its text without its servers. */
+  /** Digest of the backend's configuration, without its servers. */
   readonly signature: string;
-  /** Servers that it has room for. */
+  /** The number of server slots. */
   readonly slots: number;
-  /** Key of the route that it serves; absent: spare. */
+  /** Key of the route that it serves. Absent for a spare backend. */
   readonly route?: string;
 };
 
-/** What is there for all routes only while one wants it, because every request pays for it. */
+/**
+ * Features that affect all routes. Each is enabled only while a route needs it, because it slows down every request.
+ */
 export type Frame = {
-  /** A route is led by SNI: there is a door before the door, and with it a second way through the proxy. */
+  /** A route uses TLS passthrough, which adds a frontend that routes by SNI in front of the HTTPS frontend. */
   readonly hasTcp: boolean;
-  /** A route has its requests logged. */
+  /** A route has access logging enabled. */
   readonly isLogged: boolean;
 };
 
 export type Layout = {
-  /** Number of the next backend. */
+  /** The number of the next backend to create. */
   readonly next: number;
   readonly backends: readonly Backend[];
   readonly frame: Frame;
 };
 
 export const EMPTY_LAYOUT: Layout = { next: 1, backends: [], frame: { hasTcp: false, isLogged: false } };
-/** Hosts and paths that can come without a reload; a new reload fills them up again. */
+/** The number of routes that can be added without a reload. A reload for a new backend refills the spares. */
 export const SPARES = 32;
-/** Servers of a backend that nobody asked for more of: a dozen tasks and as many that replace them come and go. */
+/**
+ * The default number of server slots in a backend. It leaves room for about a dozen tasks and for replacements during
+ * updates.
+ */
 export const USUAL_SLOTS = 16;
 
 export type Demand = { readonly key: string; readonly input: BackendInput; readonly servers: number };
 
-/** The next layout. `frame`: what the routes want of it; `signatureOf`: the digest of a backend's text; `plain`: that of a spare one. */
+/**
+ * Plans the next pool. `settings` are the global settings that the routes need. `signatureOf` returns the digest of a
+ * backend's configuration, and `spareSignature` is that of a spare backend.
+ */
 export function planLayout(
   before: Layout,
   demands: readonly Demand[],
@@ -47,7 +56,7 @@ export function planLayout(
 ): Layout {
   const isFree = ({ route }: Backend): boolean => route === undefined || !demands.some(({ key }) => key === route);
   const plainOnes = before.backends.filter(({ signature }) => signature === plain);
-  // what has just been given up is used last: the running proxy may still lead its route there
+  // Backends that were just released are reused last, because the running proxy may still send their old route to them.
   const free = [
     ...plainOnes.filter(({ route }) => route === undefined),
     ...plainOnes.filter((backend) => backend.route !== undefined && isFree(backend)),
@@ -69,13 +78,14 @@ export function planLayout(
     if (spare === undefined) next += 1;
   }
   const spares = free.slice(0, SPARES).map(({ route: _route, ...backend }) => backend);
-  // a reload that comes anyway, or a first start, brings new spare ones with it
+  // Refill the spares on the first start, or when a reload is needed anyway.
   const wanted = isGrown || before.backends.length === 0 ? SPARES : 0;
   while (spares.length < wanted) {
     spares.push(made(next, plain, USUAL_SLOTS));
     next += 1;
   }
-  // what no route wants any more goes with a reload that comes anyway: clients with open connections notice one
+  // Unneeded settings are dropped only when a reload is needed anyway, because a reload affects clients with open
+  // connections.
   const isFresh = isGrown || before.backends.length === 0;
   const kept = isFresh ? frame : unionOf(before.frame, frame);
   return { next, backends: [...serving, ...spares], frame: kept };
@@ -85,7 +95,7 @@ function unionOf(a: Frame, b: Frame): Frame {
   return { hasTcp: a.hasTcp || b.hasTcp, isLogged: a.isLogged || b.isLogged };
 }
 
-/** The name says all that a backend is but its servers. */
+/** Creates a backend. Its name identifies its whole configuration except its servers. */
 function made(number: number, signature: string, slots: number): Backend {
   return { name: `b${number}-${signature}-${slots}`, signature, slots };
 }
@@ -94,7 +104,7 @@ function fits(backend: Backend, signature: string, servers: number): boolean {
   return backend.signature === signature && backend.slots >= servers;
 }
 
-/** Room for half as many again: updates that start before they stop need it. */
+/** Leaves 50% headroom, for updates that start new tasks before they stop old ones. */
 function slotsFor(servers: number): number {
   const wanted = Math.ceil(servers * 1.5);
   let slots = USUAL_SLOTS;

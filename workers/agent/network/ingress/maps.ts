@@ -1,14 +1,14 @@
-// The tables that a proxy looks requests up in, as it holds them and as they are on the disk: host and path to backend, challenge to answer.
-// A route's value is its backend, then flags (+r leads to HTTPS, +m is in maintenance, +l is logged, +t is led
-// by SNI and not read), then its service for the log. Pure.
+// Builds HAProxy's lookup maps, in memory and as files: host and path to backend, and ACME challenge path to response.
+// A route's value has three parts: the backend, flags, and the service name for the log. The flags are +r (redirect to
+// HTTPS), +m (maintenance), +l (access log) and +t (TLS passthrough by SNI). Pure.
 
 import { CHALLENGE_PATH } from "./render-config.ts";
 import type { Wanted, WantedRoute } from "./wanted.ts";
 
-/** Key to value, sorted by key. */
+/** The entries of a map, sorted by key. */
 export type ProxyMap = ReadonlyMap<string, string>;
 
-/** What each route's key leads to. `backendOf`: its backend; a route without one is left out. */
+/** Builds the map from route keys to values. A route for which `backendOf` returns no backend is left out. */
 export function routesMap(routes: readonly WantedRoute[], backendOf: (key: string) => string | undefined): ProxyMap {
   return new Map(
     routes.flatMap((route) => {
@@ -23,18 +23,18 @@ function flagsOf({ spec, isInMaintenance }: WantedRoute): string {
   return `-${leadsToHttps ? "+r" : ""}${isInMaintenance ? "+m" : ""}${spec.accessLog === true ? "+l" : ""}${spec.protocol === "tcp" ? "+t" : ""}`;
 }
 
-/** The backend that a value of the routes' map names. */
+/** Extracts the backend's name from a value of the routes map. */
 export function backendIn(value: string): string {
   return value.slice(0, value.indexOf("|"));
 }
 
-/** What each asked path is answered with. */
+/** Builds the map from ACME challenge paths to their responses. */
 export function challengesMap({ challenges }: Pick<Wanted, "challenges">): ProxyMap {
   const entries = challenges.map(({ token, answer }) => [`${CHALLENGE_PATH}${token}`, answer] as const);
   return new Map(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** As the proxy reads it at its start. */
+/** Renders the map file that the proxy reads at start-up. */
 export function renderMap(map: ProxyMap): string {
   return [...map].map(([key, value]) => `${key} ${value}\n`).join("");
 }

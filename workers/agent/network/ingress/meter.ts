@@ -1,6 +1,7 @@
-// Counts by service, from counters that each worker of the proxy has by backend and that end with it. What a worker counted since the last look is
-// added to the service that the backend served; what was seen is kept with the sums, in one file, so that nothing is counted twice or
-// left out when the agent restarts. What an old worker counts after the last look at it is not seen.
+// Accumulates traffic counters per service. HAProxy counts per worker and backend, and loses the counters when a worker
+// exits, so each increase since the previous sample is added to the backend's service. The last sample and the totals
+// share one file, so an agent restart neither loses nor duplicates counts. Traffic that an old worker handles after its
+// last sample is not counted.
 
 import {
   addCounts,
@@ -15,19 +16,21 @@ import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./running.ts";
 
 export const FIGURES_FILE = "ingress-figures.json";
-/** The file may be behind by this: nothing is lost while the workers live, because they count on. */
+/**
+ * The file may be this much out of date. Nothing is lost while the workers run, because their counters keep growing.
+ */
 const KEEP_EVERY_MS = 60_000;
 
 type Kept = {
-  /** By worker and backend, as a sample's key: what the counters were at the last look. */
+  /** The counters at the previous sample, keyed by worker and backend. */
   readonly seen: Readonly<Record<string, IngressCounts>>;
-  /** By service. */
+  /** The totals, keyed by service id. */
   readonly sums: Readonly<Record<string, IngressCounts>>;
 };
 
 export type MeterContext = {
   readonly files: IngressFiles;
-  /** Milliseconds that only grow. */
+  /** A monotonic clock, in milliseconds. */
   readonly bootMs: () => number;
 };
 
@@ -41,7 +44,10 @@ export class Meter {
     this.#context = context;
   }
 
-  /** `samples`: by worker and backend; `serviceOf`: whom a backend serves; `services`: those that have routes: others are forgotten. */
+  /**
+   * Adds a set of samples, keyed by worker and backend. `serviceOf` returns the service of a backend. `services` lists
+   * the services that have routes; the totals of all others are dropped.
+   */
   async take(
     samples: ReadonlyMap<string, BackendSample>,
     serviceOf: (backend: string) => string | undefined,
@@ -68,14 +74,14 @@ export class Meter {
     if (hasEnded || this.#context.bootMs() - this.#keptAtMs >= KEEP_EVERY_MS) await this.keep();
   }
 
-  /** What was told once is never told as less: it is on the disk before. */
+  /** Saves the counters. Call it before reporting them, so that a reported total never decreases after a restart. */
   async keep(): Promise<void> {
     if (this.#kept === undefined) return;
     await this.#context.files.write(FIGURES_FILE, JSON.stringify(this.#kept));
     this.#keptAtMs = this.#context.bootMs();
   }
 
-  /** As of the last look. */
+  /** The statistics as of the last sample. */
   get figures(): NodeIngressFigures {
     return Object.entries(this.#kept?.sums ?? {}).map(([serviceId, counts]) => {
       const { open, firstByteMs, tookMs } = sumFigures(this.#now.get(serviceId) ?? []);
@@ -83,7 +89,7 @@ export class Meter {
     });
   }
 
-  /** No service has routes. */
+  /** Discards all counters. Called when no service has routes. */
   async forget(): Promise<void> {
     this.#kept = { seen: {}, sums: {} };
     this.#now = new Map();
@@ -96,7 +102,7 @@ export class Meter {
       const text = await this.#context.files.read(FIGURES_FILE);
       if (text !== undefined) return JSON.parse(text) as Kept;
     } catch {
-      // damaged: counting begins anew, as the first look at a node does
+      // The file is damaged. Counting restarts as on a new node.
     }
     return { seen: {}, sums: {} };
   }

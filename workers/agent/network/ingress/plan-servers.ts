@@ -1,5 +1,5 @@
-// From the servers that a running worker has to those that it must have, as commands. What takes requests comes in before anything goes out,
-// and what goes out keeps its open requests. Pure.
+// Plans the HAProxy runtime commands that turn a worker's current servers into the desired ones. New servers are
+// enabled before old ones are disabled, and a disabled server finishes its open requests. Pure.
 
 import { HTTPS_BACKEND } from "./render-config.ts";
 import type { Connections, RunningServers, Slot } from "./running.ts";
@@ -7,13 +7,15 @@ import type { WantedServer } from "./wanted.ts";
 
 export type ServerCommands = {
   readonly backend: string;
-  /** To be in force before requests are led there. */
+  /** Commands that enable servers or raise weights. They must run before requests are routed to the backend. */
   readonly into: readonly string[];
-  /** To be in force before the node has applied what took servers away. */
+  /** Commands that disable servers or lower weights. They must run before the node reports the routes as applied. */
   readonly out: readonly string[];
 };
 
-/** By backend. `wantedOf`: what one must have; none for one that serves no route. */
+/**
+ * Plans the commands for each backend. `desiredServersOf` returns a backend's servers, or none if it serves no route.
+ */
 export function planServers(
   running: RunningServers,
   wantedOf: (backend: string) => readonly WantedServer[],
@@ -23,7 +25,7 @@ export function planServers(
     .map(([backend, slots]) => planBackend(backend, slots, wantedOf(backend)));
 }
 
-/** What takes out all servers but these, whatever backend has them. `kept`: address and port, joined by a colon. */
+/** Returns the commands that disable all servers, in any backend, except those in `serversToKeep` ("address:port"). */
 export function planWithdrawal(running: RunningServers, kept: ReadonlySet<string>): readonly string[] {
   return [...running]
     .filter(([backend]) => backend !== HTTPS_BACKEND)
@@ -35,9 +37,10 @@ export function planWithdrawal(running: RunningServers, kept: ReadonlySet<string
 }
 
 /**
- * Closes the idle connections of servers that are out. Maintenance closes those that are idle when it begins. A connection whose last request
- * ends later is kept for up to half a minute, and the task would wait for it. A change of the server's port closes all idle ones, and nobody
- * uses the port while the server is out. `isOver`: no server that is out has any connection left.
+ * Plans commands that close the idle connections of disabled servers. Maintenance mode closes only the connections that
+ * are idle when it starts. One that becomes idle later stays for up to 30 seconds, and the task would wait for it.
+ * Changing the server's port closes all idle connections, and the port is unused while the server is disabled.
+ * `isDrained` is true if no disabled server has a connection left.
  */
 export function planSweep(
   running: RunningServers,
@@ -71,11 +74,11 @@ function planBackend(backend: string, slots: readonly Slot[], wanted: readonly W
   for (const server of wanted) {
     const there = slots.find((slot) => isAt(slot, server));
     const slot = there ?? free.shift();
-    // without room its requests go to the others; the reload that brings room is on its way
+    // Without a free slot, the other servers take its requests until the pending reload adds slots.
     if (slot === undefined) continue;
     const name = `${backend}/${slot.name}`;
     if (there === undefined) into.push(`set server ${name} addr ${server.address} port ${server.port}`);
-    // weights say how they stand to each other: a share grows before who comes takes its own, and shrinks after who goes
+    // Weights are relative. They are raised before new servers are enabled, and lowered after old servers are disabled.
     const weigh = slot.isOut ? into : slot.weight < server.weight ? raised : lowered;
     if (slot.weight !== server.weight) weigh.push(`set server ${name} weight ${server.weight}`);
     if (slot.isOut) into.push(`set server ${name} state ready`);
@@ -87,7 +90,10 @@ function isAt(slot: Slot, server: WantedServer): boolean {
   return slot.address === server.address && slot.port === server.port;
 }
 
-/** The empty ones first, then those that have been out for longest: their last requests are the likeliest to have ended. */
+/**
+ * Sorts unused slots first, then those that were disabled longest ago, because their last requests are the most likely
+ * to have finished.
+ */
 function byRest(a: Slot, b: Slot): number {
   const isEmpty = (slot: Slot): number => Number(slot.address === "0.0.0.0");
   return isEmpty(b) - isEmpty(a) || b.sinceS - a.sinceS || (a.name < b.name ? -1 : 1);

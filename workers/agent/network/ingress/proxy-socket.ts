@@ -1,20 +1,24 @@
-// One command to one worker of a running proxy, over its master's socket: a connection for each, because the master reads only the first line.
+// Sends commands to HAProxy's workers through its master socket. Each command uses a new connection, because the master
+// reads only the first line.
 
 import { createConnection } from "node:net";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 
-/** A proxy that does not answer within it hangs, or reloads. */
+/** A proxy that does not respond within this time is hung or reloading. */
 const ANSWER_TIMEOUT_MS = 5_000;
 
-/** The process that has the workers. */
+/** Addresses HAProxy's master process instead of a worker. */
 export const MASTER = "master";
 
 export interface ProxySocket {
-  /** The answer of a worker (by pid), or of MASTER. Rejects when the proxy does not answer, with the system's error as its cause if there is one. */
+  /**
+   * Sends a command to a worker (by pid) or to MASTER and returns the response. Rejects if the proxy does not respond;
+   * the system's error, if any, is the cause.
+   */
   ask(worker: string, command: string): Promise<string>;
 }
 
-/** Speaks over a unix socket. */
+/** Creates a client for the master's Unix socket at `path`. */
 export function createProxySocket(path: string): ProxySocket {
   return { ask: (worker, command) => ask(path, worker === MASTER ? command : `@!${worker} ${command}`) };
 }

@@ -1,5 +1,5 @@
-// The proxy's own systemd unit: it is not the agent's child, so that the agent's end ends no connection, and it is back after a reboot without
-// anybody. The distribution's unit of the same program is left alone.
+// Manages the ingress proxy's systemd unit. The proxy is not a child of the agent, so connections survive an agent
+// restart and the proxy starts at boot on its own. The distribution's haproxy unit is not touched.
 
 import { rm } from "node:fs/promises";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -11,15 +11,18 @@ import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
 export const INGRESS_UNIT = "davit-ingress.service";
 export const UNIT_DIRECTORY = "/etc/systemd/system";
 const PROGRAM = "/usr/sbin/haproxy";
-/** A start reads every certificate. */
+/** Starting can be slow, because the proxy reads every certificate. */
 const START_TIMEOUT_MS = 60_000;
 
-/** Has the program read settings and say what is wrong with them; with -q it would not say. */
+/** Returns the command that validates a configuration file. It omits -q, which would hide the errors. */
 export function checkCommand(file: string): readonly [string, ...string[]] {
   return [PROGRAM, "-c", "-f", file];
 }
 
-/** The unit's text. When memory runs out, a container goes first; a log of requests has more lines than the journal takes of others. */
+/**
+ * Renders the unit file. The OOM score makes the kernel kill containers before the proxy. The journal's rate limit is
+ * off, because access logs would exceed it.
+ */
 export function renderUnit({ directory, runtimeDirectory }: IngressPaths): string {
   return `[Unit]
 Description=davit ingress (HAProxy)
@@ -55,14 +58,14 @@ export class ProxyUnit {
   readonly #paths: IngressPaths;
   readonly #units: IngressFiles;
 
-  /** `units`: where systemd looks for unit files. */
+  /** `unitFiles` is systemd's directory of unit files. */
   constructor(run: HostCommand, paths: IngressPaths, units: IngressFiles) {
     this.#run = run;
     this.#paths = paths;
     this.#units = units;
   }
 
-  /** Starts it now and at each boot. Rejects in words: the program is missing, or said why it does not start. */
+  /** Starts the proxy and enables it at boot. Rejects with the reason if HAProxy is missing or fails to start. */
   async start(): Promise<void> {
     await this.#write();
     const end = await this.#run(["systemctl", "enable", "--now", "--quiet", INGRESS_UNIT], {
@@ -76,18 +79,18 @@ export class ProxyUnit {
     });
   }
 
-  /** Makes it read its settings again; what it has goes on in the old worker. */
+  /** Reloads the configuration. The old worker keeps serving its open connections. */
   async reload(): Promise<void> {
     await this.#write();
     await mustRun(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
   }
 
-  /** Lets callers through the host's own firewall. Gives what is wrong, in words. */
+  /** Opens the proxy's ports in the host's firewall. Returns a message if that fails. */
   openPorts(): Promise<string | undefined> {
     return openPorts(this.#run);
   }
 
-  /** Gives its ports back, now and at each boot. Nothing to do when it was never started. */
+  /** Stops and removes the unit, which frees its ports. Does nothing if it was never installed. */
   async remove(): Promise<void> {
     if ((await this.#units.read(INGRESS_UNIT)) === undefined) return;
     await mustRun(this.#run, "stop the ingress proxy", ["systemctl", "disable", "--now", "--quiet", INGRESS_UNIT], {
@@ -99,7 +102,7 @@ export class ProxyUnit {
     await mustRun(this.#run, "forget the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 
-  /** What is wrong with the settings in a file, as the program itself says; undefined when nothing is. */
+  /** Validates a configuration file. Returns HAProxy's error output, or undefined if the file is valid. */
   async check(file: string): Promise<string | undefined> {
     const end = await this.#run(checkCommand(file), { timeoutMs: START_TIMEOUT_MS });
     if (end.exitCode === 0) return undefined;

@@ -1,6 +1,8 @@
-// Texts as the proxy's settings want them: quoted, and inside formats with their signs doubled. Pure.
+// Quotes strings for HAProxy's configuration file. Pure.
 
-/** One word of a settings line, whatever it holds: line ends, which would end the line inside quotes too, become spaces. */
+/**
+ * Quotes any text as a single argument. Line breaks become spaces, because they would end the line even inside quotes.
+ */
 export function quoteWord(text: string): string {
   return text
     .replace(/\r\n?|\n/g, " ")
@@ -10,7 +12,10 @@ export function quoteWord(text: string): string {
     .replace(/^$/, "''");
 }
 
-/** As `quoteWord`, where the proxy reads a format: percent signs stand for themselves. */
+/**
+ * Like `quoteWord`, for arguments that HAProxy reads as a log-format string. Percent signs are doubled so that they
+ * stay literal.
+ */
 export function quoteFormat(text: string): string {
   return quoteWord(text.replaceAll("%", "%%"));
 }

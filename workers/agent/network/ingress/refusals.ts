@@ -1,5 +1,5 @@
-// What the program has against its settings, by route and certificate: the one that is to blame is left out until its text is another, so that the
-// others go on.
+// Validates the proxy's configuration and tracks the routes and certificates that HAProxy rejects. A rejected item is
+// left out until it changes, so the others keep working.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -14,15 +14,15 @@ export type RefusalsContext = {
   readonly files: IngressFiles;
   readonly unit: ProxyUnit;
   readonly log: Log;
-  /** A digest in hex. */
+  /** Returns a hex digest. */
   readonly hash: (text: string) => string;
 };
 
 export class Refusals {
   readonly #context: RefusalsContext;
-  /** Routes and certificates that the proxy refused, with its words. */
+  /** The error message for each rejected route or certificate, by identity (name and content hash). */
   readonly #refused = new Map<string, string>();
-  /** What it had nothing against when it was asked last. */
+  /** The identities in the last configuration that HAProxy accepted. */
   #accepted: ReadonlySet<string> = new Set();
   #checked = "";
 
@@ -30,7 +30,7 @@ export class Refusals {
     this.#context = context;
   }
 
-  /** What is left out and why, in words. */
+  /** One message for each item that is left out, with the reason. */
   get words(): readonly string[] {
     return [...this.#refused.values()];
   }
@@ -41,7 +41,10 @@ export class Refusals {
     this.#checked = "";
   }
 
-  /** Asks the program, unless only servers are different. Notes who is to blame; rejects when nobody is. */
+  /**
+   * Validates the configuration with HAProxy, unless only servers have changed. On failure, records the responsible
+   * item and returns false. Rejects if no item can be identified.
+   */
   async isAccepted(text: string, target: Required<Target>): Promise<boolean> {
     const { files, unit, paths } = this.#context;
     const look = this.#look(target);
@@ -58,7 +61,10 @@ export class Refusals {
     return false;
   }
 
-  /** A refusal is of one text: what is changed is tried again. */
+  /**
+   * Returns the configuration without the rejected items. A rejection applies to one version of an item, so a changed
+   * item is tried again.
+   */
   without(all: Served): Served {
     const present = new Set<string>();
     const isFine = (identity: string): boolean => {
@@ -71,7 +77,7 @@ export class Refusals {
     return { ...all, routes, certificates };
   }
 
-  /** All that the program may have something against. */
+  /** Returns a digest of everything that can make the validation fail. */
   #look({ layout, wanted }: Required<Target>): string {
     const { hash } = this.#context;
     const names = layout.backends.map(({ name }) => name).join(" ");
@@ -90,7 +96,10 @@ export class Refusals {
     this.#refused.set(this.#identity(wanted, subject, isCertificate), fault);
   }
 
-  /** What it says is about no part alone: then it is what came since it took them last. Rejects when nothing did. */
+  /**
+   * Handles an error that names no single item: rejects all items that are new since the last accepted configuration.
+   * Throws if there are none.
+   */
   #refuseNew(wanted: Served, said: string): void {
     const fresh = [...this.#identities(wanted)].filter(([identity]) => !this.#accepted.has(identity));
     if (fresh.length === 0 || this.#accepted.size === 0)
@@ -100,7 +109,7 @@ export class Refusals {
     this.#context.log.error("the ingress proxy refuses what came last", { said: said.slice(0, 500) });
   }
 
-  /** Each route and certificate in its text of now, by what it is called in messages. */
+  /** Maps the identity of each route and certificate to its label in messages. */
   #identities(wanted: Served): ReadonlyMap<string, string> {
     const routes = wanted.routes.map(({ key }) => [this.#identity(wanted, key, false), `route ${key}`] as const);
     const certificates = wanted.certificates.map(

@@ -1,5 +1,5 @@
-// The settings of one backend: what a route asks for beside its host and its servers. A backend's text decides what it is; a route finds one
-// with the text that it needs, or the proxy is reloaded with a new one. Pure.
+// Renders the HAProxy configuration of one backend from its route's options. A backend is identified by this text: a
+// route either finds a backend with the text it needs, or the proxy is reloaded with a new one. Pure.
 
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
@@ -10,39 +10,42 @@ import {
 import { quoteFormat, quoteWord } from "./quote.ts";
 import type { WantedRoute, WantedServer } from "./wanted.ts";
 
-/** Whether a request's route has a flag: those of maps.ts, none of which is in the name of a backend or a service. */
+/**
+ * Tests whether a request's route has one of the flags in maps.ts. A substring match is safe, because no backend or
+ * service name contains a flag.
+ */
 export const ROUTE_HAS = "var(txn.route) -m sub";
 
-/** What a backend needs of its route beside the options. */
+/** The route's options, and the other route fields that a backend's configuration depends on. */
 export type BackendInput = {
   readonly options: IngressOptions;
   readonly path: string;
   readonly isTls: boolean;
-  /** Names the cookie, the same on every node. */
+  /** The route's key. The sticky cookie's name is derived from it, so it is the same on every node. */
   readonly route: string;
 };
 
-/** Every request is refused by at most this page unless the route has its own. */
+/** The page served during maintenance, unless the route has its own. */
 const MAINTENANCE_PAGE =
   "<!doctype html><title>Maintenance</title><p>This service is being worked on. Please come back in a while.</p>";
 
 /**
- * A server is left out when it fails ten checks in a row. Failed requests only bring the next check forward: under overload they say nothing
- * about the server, and without it every request would fail. Single checks fail then, too, because its queue of connections is full.
- * Tasks that have died are removed sooner, by the agents.
+ * A server is marked down after ten failed checks in a row. A failed request only makes the next check run sooner:
+ * under overload it says nothing about the server, and removing servers would make every request fail. Single checks
+ * also fail under overload, because the accept queue is full. The agents remove dead tasks sooner than these checks do.
  */
 const SERVER =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
 
-/** What a spare backend is made of, and a route without options needs: nothing of its own. */
+/** The input for spare backends and for routes without options. */
 export const PLAIN: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
 
-/** What a route needs of its backend. */
+/** Returns the backend input for a route. */
 export function backendInput({ spec, key }: Pick<WantedRoute, "spec" | "key">): BackendInput {
   return needsReload(spec) ? { options: spec, path: spec.path, isTls: spec.tls !== "off", route: key } : PLAIN;
 }
 
-/** The lines of a backend but its name and its servers. `hash`: a digest in hex. */
+/** Renders a backend's lines, without its name and servers. `hash` returns a hex digest. */
 export function renderBackendBody(input: BackendInput, hash: (text: string) => string): readonly string[] {
   const { options } = input;
   if (options.protocol === "tcp") return renderTcpBody(options);
@@ -61,7 +64,7 @@ export function renderBackendBody(input: BackendInput, hash: (text: string) => s
   ];
 }
 
-/** Connections are led, and nothing of them is read: in maintenance they are ended. */
+/** Renders a backend for TCP passthrough. During maintenance, connections are rejected. */
 function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readonly string[] {
   const timeout = `${whole(tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`;
   return [
@@ -75,10 +78,13 @@ function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readon
   ];
 }
 
-/** The proxy takes 64 words in a line. */
+/** HAProxy allows at most 64 words per line. */
 const ADDRESSES_PER_LINE = 50;
 
-/** A refusal of those that are denied, and of those that are not allowed. Lines of one name add up. */
+/**
+ * Renders the rules that reject addresses in `deny` and addresses missing from `allow`. A long list is split into
+ * several ACL lines of the same name, which HAProxy combines.
+ */
 function byAddress(
   refusal: string,
   allow: readonly string[] | undefined,
@@ -98,12 +104,12 @@ function byAddress(
   });
 }
 
-/** The proxy reads whole numbers only. */
+/** HAProxy accepts only integers. */
 function whole(amount: number): number {
   return Math.round(amount);
 }
 
-/** Who may call, before anything else is told. */
+/** Renders access control. It comes first, so that a denied client learns nothing else about the route. */
 function access({ allow, deny, users }: IngressOptions): readonly string[] {
   return [
     ...byAddress("http-request deny deny_status 403", allow, deny),
@@ -153,7 +159,10 @@ function headers(when: string, given: Readonly<Record<string, string>> | undefin
     );
 }
 
-/** The cookie is made of a server's address and a key that every node knows: any node sends its holder to the same task. */
+/**
+ * Renders the sticky session cookie. Its value is derived from the server's address and a key that is the same on all
+ * nodes, so every node sends a client to the same task.
+ */
 function sticky({ options, isTls, route }: BackendInput, hash: (text: string) => string): readonly string[] {
   if (options.sticky !== true) return [];
   const name = `davit-${hash(route).slice(0, 8)}`;
@@ -163,7 +172,7 @@ function sticky({ options, isTls, route }: BackendInput, hash: (text: string) =>
   ];
 }
 
-/** The user list of a backend that asks for one. */
+/** Renders the user list of a backend with basic authentication. */
 export function renderUsers(name: string, { users }: IngressOptions): readonly string[] {
   if (users === undefined) return [];
   return [
@@ -173,7 +182,7 @@ export function renderUsers(name: string, { users }: IngressOptions): readonly s
   ];
 }
 
-/** Its servers as slots s1…s<slots>: those that are known, then empty ones. */
+/** Renders the server slots s1 to s<slots>: first the current servers, then disabled placeholders. */
 export function renderServers(servers: readonly WantedServer[], slots: number): readonly string[] {
   const lines = servers.map(({ address, port, weight }, at) => `server s${at + 1} ${address}:${port} weight ${weight}`);
   const next = servers.length + 1;

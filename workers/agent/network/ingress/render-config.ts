@@ -1,14 +1,17 @@
-// The proxy's whole settings file: always what a proxy that starts now must serve, its servers included, so that a restart by whoever needs
-// nobody. It is for HAProxy 2.4 (Ubuntu 22.04) and later. Pure.
+// Renders the complete HAProxy configuration file, for HAProxy 2.4 (Ubuntu 22.04) and later. The file always includes
+// the current servers, so the proxy can be restarted without the agent's help. Pure.
 
 import type { Frame, Layout } from "./layout.ts";
 import { backendInput, PLAIN, renderBackendBody, renderServers, renderUsers, ROUTE_HAS } from "./render-backend.ts";
 import type { WantedRoute } from "./wanted.ts";
 
 export type IngressPaths = {
-  /** Settings, maps and certificates: on the disk, because a proxy that starts at boot asks nobody. */
+  /**
+   * The directory for configuration, maps and certificates. It is on disk, because the proxy starts at boot without the
+   * agent.
+   */
   readonly directory: string;
-  /** Sockets. */
+  /** The directory for sockets. */
   readonly runtimeDirectory: string;
 };
 
@@ -19,23 +22,29 @@ export const CONFIG_FILE = "haproxy.cfg";
 export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
 
 /**
- * Where connections that no TCP route wants are handed on to. Listened on in any case: a worker of before a reload may have taken one that it
- * still has to hand on, when the new settings have no door before the door any more.
+ * The backend that passes connections without a TCP route on to the HTTPS frontend. Its socket is always bound: an old
+ * worker may still have a connection to pass on after a reload has removed the TLS passthrough frontend.
  */
 export const HTTPS_BACKEND = "davit-https";
-/** A file with an owner, not an abstract name: who connects here says whose address is the client's, so only the proxy itself may. */
+/**
+ * A socket file with an owner, not an abstract socket. A client of this socket declares the source address (PROXY
+ * protocol), so only the proxy may connect.
+ */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
-/** As long as any connection may be silent behind it; the proxy bears no more. */
+/** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
 const HANDED_ON_FOR = "24d";
 /**
- * A connection that lasts ends with its worker only after so many reloads, which are a minute apart at least: no time limit, which would cut
- * one that a database has used for days an hour after an unrelated change.
+ * An old worker and its connections are stopped only after this many reloads, which are at least a minute apart. There
+ * is no time limit, because it would cut a long-lived database connection an hour after an unrelated change.
  */
 const OLD_WORKERS = 60;
-/** Read by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, ms in all, the container's address. */
+/**
+ * Parsed by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, total ms, the
+ * container's address.
+ */
 const LOG_FORMAT = `  log-format '%ci %[var(txn.route),field(3,|)] "%[var(txn.host),json(utf8s)]" %{+Q}r %ST %B %Tr %Ta %si:%sp'`;
 
-/** What these routes want of the frame. */
+/** Returns the global settings that these routes need. */
 export function frameOf(routes: readonly Pick<WantedRoute, "spec">[]): Frame {
   return {
     hasTcp: routes.some(({ spec }) => spec.protocol === "tcp"),
@@ -43,7 +52,10 @@ export function frameOf(routes: readonly Pick<WantedRoute, "spec">[]): Frame {
   };
 }
 
-/** All but the backends. `signature`: what a running proxy tells, so that its reader knows which frame it has; absent to find it out. */
+/**
+ * Renders everything except the routes' backends. `signature` is written as the proxy's description, so the agent can
+ * read which global settings a running proxy has. Omit it to compute the signature itself.
+ */
 export function renderFrame(
   { directory, runtimeDirectory }: IngressPaths,
   { hasTcp, isLogged }: Frame,
@@ -99,9 +111,9 @@ ${hasTcp ? `\n${renderTcp(routes, inner)}` : ""}`;
 }
 
 /**
- * Finds a request's route. Hosts and paths are asked for as they are written, nearly always: what only others need is looked at once nothing was found.
- * Whatever spells a path in another way that a program would understand is led by what it says, or a route that asks for a password could be
- * gone around. The host is wanted by the log, too.
+ * Renders the rules that find a request's route. The literal host and path are tried first, because they nearly always
+ * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
+ * could bypass its password. With access logging, the host variable is always set.
  */
 function renderLookup(routes: string, isLogged: boolean): string {
   const unlessFound = "unless { var(txn.route) -m found }";
@@ -116,7 +128,7 @@ function renderLookup(routes: string, isLogged: boolean): string {
   http-request return status 404 content-type text/plain string "no route leads from this host and path" ${unlessFound}`;
 }
 
-/** Looks at the name that a client asks for by SNI, and hands on what no TCP route leads to. */
+/** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
 function renderTcp(routes: string, inner: string): string {
   return `frontend davit-tcp
   mode tcp
@@ -142,11 +154,11 @@ export type RenderInput = {
   readonly paths: IngressPaths;
   readonly layout: Layout;
   readonly routes: readonly WantedRoute[];
-  /** A digest in hex. */
+  /** Returns a hex digest. */
   readonly hash: (text: string) => string;
 };
 
-/** The file. */
+/** Renders the whole configuration file. */
 export function renderConfig({ paths, layout, routes, hash }: RenderInput): string {
   const byKey = new Map(routes.map((route) => [route.key, route]));
   const parts = layout.backends.map(({ name, slots, route: key }) => {
@@ -164,12 +176,12 @@ export function renderConfig({ paths, layout, routes, hash }: RenderInput): stri
   return `${renderFrame(paths, frame, frameSignature(paths, frame, hash))}\n${parts.join("\n\n")}\n`;
 }
 
-/** What a running proxy says of itself when it has this frame. */
+/** Returns the digest that a running proxy reports as its description when it has these global settings. */
 export function frameSignature(paths: IngressPaths, frame: Frame, hash: (text: string) => string): string {
   return hash(renderFrame(paths, frame)).slice(0, 16);
 }
 
-/** The digest of a backend's text. */
+/** Returns the digest of a backend's configuration. */
 export function backendSignature(
   input: Parameters<typeof renderBackendBody>[0],
   hash: (text: string) => string,

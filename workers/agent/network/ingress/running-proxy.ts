@@ -1,5 +1,5 @@
-// Brings a running proxy to what it must serve, by its runtime interface: reads what it has, sends only what differs. Nothing is remembered, so
-// that an agent or a proxy that was restarted makes no difference.
+// Updates a running HAProxy through its runtime API: reads the current state and sends only the differences. It keeps
+// no state, so restarts of the agent or the proxy do not matter.
 
 import { X509Certificate } from "node:crypto";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
@@ -23,30 +23,33 @@ import {
 } from "./running.ts";
 import type { Wanted, WantedCertificate, WantedRoute, WantedServer } from "./wanted.ts";
 
-/** The proxy reads a command with its payload into one buffer of 16 KiB. */
+/** HAProxy reads a command and its payload into one 16 KiB buffer. */
 const MAX_PAYLOAD = 12_000;
-/** What it answers to a command that it carried out. */
+/** Matches the lines that HAProxy prints for a successful command. */
 const DONE =
   /^$|changed from|no need to change|^Success!$|^Committing |^Transaction |^New |^Inserting |^Deleting |^Removing |^Entry .* deleted|^Certificate .* deleted|^\.+$/;
 
-/** A certificate that the node has. */
+/** A certificate whose PEM is available on this node. */
 export type KnownCertificate = WantedCertificate & { readonly pem: string };
 export type Served = Omit<Wanted, "certificates"> & { readonly certificates: readonly KnownCertificate[] };
 
 export type Target = {
   readonly wanted: Served;
   readonly layout: Layout;
-  /** File of each certificate by its name; absent where they could not be read or written: the running ones are left alone. */
+  /**
+   * The path of each certificate by name. Absent if the files could not be read or written; the loaded certificates are
+   * then left unchanged.
+   */
   readonly certificateFiles?: ReadonlyMap<string, string>;
   readonly frame: string;
 };
 
 export type Synced = {
-  /** Routes that wait for a reload, by key. */
+  /** Keys of the routes that need a reload. */
   readonly waiting: readonly string[];
-  /** Its frame is another one. */
+  /** Whether the running proxy has other global settings than the target. */
   readonly isOutdated: boolean;
-  /** What it refused, in words; all else is in force. */
+  /** Messages for the commands that HAProxy rejected. Everything else was applied. */
   readonly faults: readonly string[];
 };
 
@@ -59,7 +62,7 @@ export class RunningProxy {
     this.#paths = paths;
   }
 
-  /** Its workers; undefined when it does not run. Rejects when it runs and does not answer. */
+  /** Returns the proxy's workers, or undefined if it is not running. Rejects if it runs but does not respond. */
   async workers(): Promise<Workers | undefined> {
     const said = await this.#socket.ask(MASTER, "show proc").catch((error: unknown) => {
       if (isAbsent(error)) return undefined;
@@ -69,7 +72,7 @@ export class RunningProxy {
     return workers?.current === undefined ? undefined : workers;
   }
 
-  /** What workers have counted, by worker and backend: `1234/b7`. */
+  /** Returns the traffic counters, keyed by worker and backend, such as `1234/b7`. */
   async samples({ current, old }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
     const all = new Map<string, BackendSample>();
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
@@ -80,8 +83,8 @@ export class RunningProxy {
   }
 
   /**
-   * Resolves when all that can be in force without a reload is, in every worker. What it refuses of a part is told as a fault, and holds up
-   * nothing else. Rejects when it does not answer, or does not take out a server that no route has any more.
+   * Applies everything that needs no reload, in every worker. A rejected command is returned in `errors` and blocks
+   * nothing else. Rejects if the proxy does not respond or fails to disable a removed server.
    */
   async sync({ current, old }: Workers, target: Target): Promise<Synced> {
     if (current === undefined) throw new DavitError("internal", "cannot ask the ingress proxy: it has no worker");
@@ -92,7 +95,7 @@ export class RunningProxy {
     return { waiting, isOutdated: infoField(info, "description") !== target.frame, faults };
   }
 
-  /** The least that must be: takes out of every worker what is not among these servers (address and port, joined by a colon). */
+  /** The minimal update: disables all servers in all workers except those in `serversToKeep` ("address:port"). */
   async withdraw({ current, old }: Workers, kept: ReadonlySet<string>): Promise<void> {
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
       const running = parseServers(await this.#socket.ask(worker, "show servers state"));
@@ -100,7 +103,7 @@ export class RunningProxy {
     }
   }
 
-  /** Closes idle connections to servers that were taken out. True once none of these has a connection. */
+  /** Closes idle connections to disabled servers. Returns true once none of them has a connection. */
   async sweep({ current, old }: Workers): Promise<boolean> {
     let isClean = true;
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
@@ -113,13 +116,16 @@ export class RunningProxy {
     return isClean;
   }
 
-  /** Servers and maps of the worker that takes new connections. Gives the keys of routes that it has no backend for. */
+  /**
+   * Updates the servers and maps of the worker that accepts new connections. Returns the keys of the routes whose
+   * backend it lacks.
+   */
   async #current(worker: string, { wanted, layout }: Target, faults: string[]): Promise<readonly string[]> {
     const running = parseServers(await this.#socket.ask(worker, "show servers state"));
     const held = parseMap(await this.#socket.ask(worker, `show map ${this.#file(ROUTES_MAP)}`));
     const backends = chosenBackends(wanted.routes, layout, running, held);
     const { before, after } = ordered(planServers(running, serversBy(wanted.routes, backends)), held, backends);
-    // nobody is led to a backend while it changes hands
+    // No request may be routed to a backend while it is reassigned to another route.
     const theirs = withoutTakenOver(held, backends);
     if (theirs.size < held.size) await this.#map(worker, ROUTES_MAP, held, theirs);
     await this.#takeOut(worker, before);
@@ -133,7 +139,10 @@ export class RunningProxy {
     return wanted.routes.map(({ key }) => key).filter((key) => backends.get(key) !== serving.get(key));
   }
 
-  /** One of before a reload leads requests of kept connections as it did when it got no new ones any more: only the servers follow. */
+  /**
+   * Updates only the servers of a worker from before a reload. It keeps routing requests on its open connections with
+   * its old maps.
+   */
   async #old(worker: string, { wanted }: Target, faults: string[]): Promise<void> {
     const running = parseServers(await this.#socket.ask(worker, "show servers state"));
     const held = parseMap(await this.#socket.ask(worker, `show map ${this.#file(ROUTES_MAP)}`));
@@ -161,7 +170,10 @@ export class RunningProxy {
     await this.#must(worker, `commit map @${version} ${file}`);
   }
 
-  /** New ones come in before old ones go. Gives what it refused: one bad certificate is no reason to keep another one back. */
+  /**
+   * Adds new certificates, then removes old ones. Returns the errors, so that one bad certificate does not block the
+   * others.
+   */
   async #certificates(worker: string, { wanted, certificateFiles }: Target): Promise<string[]> {
     if (certificateFiles === undefined) return [];
     const faults: string[] = [];
@@ -195,7 +207,7 @@ export class RunningProxy {
     await this.#must(worker, `add ssl crt-list ${this.#file(CERTIFICATE_LIST)} <<\n${file} ${hosts.join(" ")}\n`);
   }
 
-  /** Carries out all of them, then rejects when one was refused: what is withdrawn must not get a request. */
+  /** Runs all commands, then rejects if any failed, because a deregistered server must not receive requests. */
   async #takeOut(worker: string, commands: readonly string[]): Promise<void> {
     const faults: string[] = [];
     await this.#tried(worker, commands, faults);
@@ -206,7 +218,10 @@ export class RunningProxy {
     for (const command of commands) await this.#noting(faults, () => this.#must(worker, command));
   }
 
-  /** Notes a refusal instead of rejecting; a proxy that does not answer is asked nothing more. */
+  /**
+   * Records a failure in `errors` instead of rejecting. Still rejects if the proxy does not respond, so that no more
+   * commands are sent.
+   */
   async #noting(faults: string[], work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -227,8 +242,8 @@ export class RunningProxy {
 }
 
 /**
- * The backend of the layout where the proxy has it; else the one that it leads the route to now, until a reload: whoever was to have that one
- * waits too.
+ * Chooses each route's backend: the one planned in the pool if the running proxy has it, otherwise the route's current
+ * backend until the next reload. A route that was planned for such a retained backend also waits.
  */
 export function chosenBackends(
   routes: readonly Pick<WantedRoute, "key">[],
@@ -257,7 +272,7 @@ export function chosenBackends(
   );
 }
 
-/** What a backend must have, where routes are led as told. */
+/** Returns a function that gives a backend's desired servers under this assignment of routes to backends. */
 function serversBy(
   routes: readonly WantedRoute[],
   backends: ReadonlyMap<string, string>,
@@ -268,7 +283,10 @@ function serversBy(
   return (backend) => servers.get(backend) ?? [];
 }
 
-/** Of a backend that its route is not led to yet, what is in it goes before anything: it is another route's. Elsewhere what comes is first. */
+/**
+ * Orders the commands. In a backend that is newly assigned to a route, the old servers are disabled first, because they
+ * belong to another route. Elsewhere, new servers are enabled first.
+ */
 function ordered(
   plans: readonly ServerCommands[],
   held: ProxyMap,
@@ -287,7 +305,7 @@ function ordered(
   };
 }
 
-/** What is held but the entries that lead to a backend which another route is to have. */
+/** Removes the map entries whose backend is being reassigned to another route. */
 function withoutTakenOver(held: ProxyMap, backends: ReadonlyMap<string, string>): ProxyMap {
   const given = new Set(backends.values());
   return new Map(
@@ -309,7 +327,7 @@ function* chunksOf(lines: readonly string[]): Generator<readonly string[]> {
   if (chunk.length > 0) yield chunk;
 }
 
-/** A blank line ends a payload. */
+/** A blank line would end the payload of a command. */
 function withoutBlankLines(pem: string): string {
   return pem
     .split(/\r?\n/)
@@ -321,7 +339,7 @@ function fingerprintOf(pem: string): string {
   return new X509Certificate(pem).fingerprint.replaceAll(":", "");
 }
 
-/** Nobody listens. */
+/** Whether the error means that no proxy is listening on the socket. */
 function isAbsent(error: unknown): boolean {
   const cause = error instanceof DavitError ? error.cause : undefined;
   const code = cause instanceof Error && "code" in cause ? cause.code : undefined;

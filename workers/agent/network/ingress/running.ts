@@ -1,34 +1,37 @@
-// What a running proxy says of itself, as data: its workers, its servers, its maps, its certificates. Reads only. Pure.
+// Parses the output of HAProxy's runtime API: workers, servers, maps, certificates and statistics. Pure.
 
 import type { IngressCounts, IngressFigures } from "../../../../src/core/model/ingress-figures.ts";
 import type { ProxyMap } from "./maps.ts";
 
 export type Slot = {
   readonly name: string;
-  /** 0.0.0.0 while nothing was ever in it. */
+  /** 0.0.0.0 if the slot has never been used. */
   readonly address: string;
   readonly port: number;
   readonly weight: number;
-  /** Taken out by whoever drives it: it gets no new requests, and what it has goes on. */
+  /** The server is in maintenance mode: it gets no new requests but finishes its open ones. */
   readonly isOut: boolean;
-  /** Since it last went in or out, in seconds. */
+  /** Seconds since its state last changed. */
   readonly sinceS: number;
 };
 
-/** Slots by backend. */
+/** Server slots by backend name. */
 export type RunningServers = ReadonlyMap<string, readonly Slot[]>;
 
-/** Set by the operator, or inherited: what counts as out (forced maintenance, maintenance of a tracked or unresolved server). */
+/**
+ * The bits of `srv_admin_state` that mean maintenance: forced, inherited from a tracked server, or caused by failed
+ * name resolution.
+ */
 const OUT = 0x01 | 0x02 | 0x20;
 
 export type Workers = {
-  /** The worker that takes new connections. */
+  /** The pid of the worker that accepts new connections. */
   readonly current: string | undefined;
-  /** Those of before a reload, which finish what they have. */
+  /** The pids of workers from before a reload, which finish their open connections. */
   readonly old: readonly string[];
 };
 
-/** The answer to `show proc`. Pids. */
+/** Parses the output of `show proc`. */
 export function parseWorkers(text: string): Workers {
   const [fresh = "", old = ""] = text.split("# old workers");
   const pids = (part: string): readonly string[] =>
@@ -36,7 +39,7 @@ export function parseWorkers(text: string): Workers {
   return { current: pids(fresh)[0], old: pids(old) };
 }
 
-/** The answer to `show servers state`. */
+/** Parses the output of `show servers state`. */
 export function parseServers(text: string): RunningServers {
   const [, header = "", ...lines] = text.split("\n").filter((line) => line.trim() !== "");
   const columns = header.replace(/^#\s*/, "").split(" ");
@@ -60,10 +63,10 @@ export function parseServers(text: string): RunningServers {
   return servers;
 }
 
-/** Connections of a worker to one server: those with a request, and those that are kept for the next one. */
+/** A worker's connections to one server: `used` ones carry a request, and `idle` ones are kept for reuse. */
 export type Connections = { readonly used: number; readonly idle: number };
 
-/** The answer to `show servers conn`: by backend and server, such as `b7/s1`. */
+/** Parses the output of `show servers conn`. Keys are backend and server, such as `b7/s1`. */
 export function parseConnections(text: string): ReadonlyMap<string, Connections> {
   const [header = "", ...lines] = text.split("\n").filter((line) => line.trim() !== "");
   const columns = header.replace(/^#\s*/, "").split(" ");
@@ -76,7 +79,7 @@ export function parseConnections(text: string): ReadonlyMap<string, Connections>
   );
 }
 
-/** The answer to `show map FILE`: each line is an id, a key and a value. */
+/** Parses the output of `show map FILE`, where each line has an id, a key and a value. */
 export function parseMap(text: string): ProxyMap {
   const entries = text
     .split("\n")
@@ -85,7 +88,7 @@ export function parseMap(text: string): ProxyMap {
   return new Map(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** The answer to `show ssl crt-list FILE`: hosts by the certificate's file. */
+/** Parses the output of `show ssl crt-list FILE` into the hosts of each certificate file. */
 export function parseCertificateList(text: string): ReadonlyMap<string, readonly string[]> {
   const lines = text.split("\n").filter((line) => line.startsWith("/"));
   return new Map(
@@ -96,17 +99,20 @@ export function parseCertificateList(text: string): ReadonlyMap<string, readonly
   );
 }
 
-/** The answer to `show ssl cert FILE`: upper-case hex of its SHA-1, or undefined when there is none of that name. */
+/**
+ * Parses the output of `show ssl cert FILE`. Returns the SHA-1 fingerprint in upper-case hex, or undefined if there is
+ * no such certificate.
+ */
 export function parseFingerprint(text: string): string | undefined {
   return /^SHA1 FingerPrint: ([0-9A-F]+)$/m.exec(text)?.[1];
 }
 
-/** What a worker has counted of a backend since it began. */
+/** A worker's counters for one backend since the worker started. */
 export type BackendSample = Pick<IngressFigures, "open" | "firstByteMs" | "tookMs"> & {
   readonly counts: IngressCounts;
 };
 
-/** The answer to `show stat -1 2 -1`, which is of backends only: by backend. */
+/** Parses the output of `show stat -1 2 -1` (backends only) into samples by backend name. */
 export function parseSamples(text: string): ReadonlyMap<string, BackendSample> {
   const [header = "", ...lines] = text.split("\n").filter((line) => line.trim() !== "");
   const columns = new Map(
@@ -120,7 +126,7 @@ export function parseSamples(text: string): ReadonlyMap<string, BackendSample> {
 
 function sampleOf(fields: readonly string[], columns: ReadonlyMap<string, number>): readonly [string, BackendSample] {
   const text = (column: string): string => fields[columns.get(column) ?? -1] ?? "";
-  // empty where it does not apply, as statuses of connections that are not read
+  // A column is empty if it does not apply, such as HTTP status counts for TCP backends.
   const count = (column: string): number => Number(text(column)) || 0;
   const counts: IngressCounts = {
     answers: {
@@ -141,7 +147,7 @@ function sampleOf(fields: readonly string[], columns: ReadonlyMap<string, number
   return [text("pxname"), { counts, open: count("scur"), firstByteMs: count("rtime"), tookMs: count("ttime") }];
 }
 
-/** A field of the answer to `show info`. */
+/** Returns one field from the output of `show info`. */
 export function infoField(text: string, name: string): string | undefined {
   return new RegExp(`^${name}: (.*)$`, "m").exec(text)?.[1];
 }

@@ -1,4 +1,5 @@
-// From what the node was told to what its proxy must serve: one entry for each host and path, with the servers that take new requests. Pure.
+// Derives the ingress proxy's desired configuration from the node's network view: one route per host and path, with the
+// servers that accept new requests. Pure.
 
 import { certificateName, type IngressSpec, routeKey, withKnownPages } from "../../../../src/core/model/ingress.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -10,38 +11,44 @@ import { chosenFrom } from "../firewall/balance.ts";
 export type WantedServer = {
   readonly address: string;
   readonly port: number;
-  /** Share of new requests beside the others, in the smallest numbers: the proxy makes sixteen entries of a tree for each one. */
+  /**
+   * The server's relative share of new requests, reduced to the smallest integers, because HAProxy creates sixteen tree
+   * entries per unit of weight.
+   */
   readonly weight: number;
 };
 
 export type WantedRoute = {
-  /** Host and path with a slash at the end: what the proxy looks requests up by. */
+  /** The lookup key for requests: host and path, with a trailing slash. */
   readonly key: string;
   readonly serviceId: ServiceId;
-  /** Full name. */
+  /** The service's full name. */
   readonly service: string;
   readonly spec: IngressSpec;
   readonly isInMaintenance: boolean;
-  /** By address. */
+  /** Sorted by address. */
   readonly servers: readonly WantedServer[];
 };
 
 export type WantedCertificate = {
   readonly name: string;
-  /** Absent where the coordinator has not told, as after a reboot without one: what the disk has goes on. */
+  /**
+   * Absent if the coordinator has not sent it, for example after a reboot while it is unreachable. The file on disk is
+   * then used.
+   */
   readonly pem?: string;
-  /** Hosts of routes that it is shown for, sorted. */
+  /** The hosts of the routes that use this certificate, sorted. */
   readonly hosts: readonly string[];
 };
 
 export type Wanted = {
-  /** By key. Of two services that claim one key, the one that comes first by id has it. */
+  /** Sorted by key. If two services claim the same key, the one with the lower id gets it. */
   readonly routes: readonly WantedRoute[];
   readonly certificates: readonly WantedCertificate[];
   readonly challenges: ChallengeRoutes["answers"];
 };
 
-/** All that the proxy of this node must serve. */
+/** Returns everything that this node's proxy must serve. */
 export function wantedOf(
   view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "activations">,
 ): Wanted {
@@ -75,13 +82,16 @@ function inLowestTerms(servers: readonly WantedServer[]): WantedServer[] {
   return servers.map((server) => ({ ...server, weight: server.weight / unit }));
 }
 
-/** Where requests wait for a service that is asleep. */
+/** Returns the activator as the only server of a sleeping service, so that requests wait there. */
 function holding(activation: Activation | undefined, port: number): readonly WantedServer[] {
   const at = activation?.ports.get(port);
   return activation === undefined || at === undefined ? [] : [{ address: activation.address, port: at, weight: 1 }];
 }
 
-/** Those that a route is served with: a proxy that shows a certificate for a name without routes tells what it need not. */
+/**
+ * Returns only the certificates that a route uses. Serving a certificate for a name without routes would disclose that
+ * name.
+ */
 function certificatesFor(
   routes: readonly WantedRoute[],
   certificates: readonly CertificateRoutes[],

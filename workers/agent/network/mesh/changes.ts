@@ -1,5 +1,6 @@
-// From what is in the kernel to what must be: lines for `ip -batch` and `bridge -batch`, and nothing when nothing must change. From an empty
-// state it is everything, which is what the mesh's own unit does when it starts without the agent. Pure.
+// Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned one. The
+// lists are empty if nothing differs. From an empty state they create everything, which the mesh's systemd unit uses to
+// start without the agent. Pure.
 
 import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_ID, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
 import type { MeshPlan } from "./plan-mesh.ts";
@@ -7,9 +8,12 @@ import type { LinkState, MeshState, WireguardState } from "./read-state.ts";
 
 export type Changes = { readonly ip: readonly string[]; readonly bridge: readonly string[] };
 
-/** Links first, then what stands on them; what is to go goes before what replaces it comes. */
+/**
+ * Returns the commands in order: interfaces first, then their addresses, neighbours, routes and rules. Old addresses
+ * and neighbours are deleted before their replacements are added.
+ */
 export function changesTo(plan: MeshPlan, state: MeshState): Changes {
-  // setting a link's address makes the kernel drop its neighbours, also the permanent ones
+  // Changing an interface's MAC address makes the kernel drop its neighbours, including permanent ones.
   const neighbours = state.tunnel?.address === plan.tunnel.address ? state.neighbours : new Set<string>();
   const ip = [
     ...tunnelChanges(plan, state.tunnel),
@@ -32,7 +36,7 @@ export function changesTo(plan: MeshPlan, state: MeshState): Changes {
   return { ip, bridge };
 }
 
-/** Takes all of it away again, the links too. */
+/** Returns the commands that remove the whole mesh, including its interfaces. */
 export function changesToNothing(state: MeshState): readonly string[] {
   return [
     ...[...state.rules].filter(isOurs).map((text) => `rule del ${text}`),
@@ -56,7 +60,10 @@ function gone(wanted: readonly string[], there: ReadonlySet<string>): readonly s
   return [...there].filter((text) => !kept.has(text));
 }
 
-/** `route replace` has put the new one in the place of the old: network and table are what a route is known by. */
+/**
+ * Returns the routes that must not be deleted: the planned ones, and those that `route replace` has already
+ * overwritten. A route is identified by its destination and table.
+ */
 function keptPlaces(wanted: readonly string[], there: ReadonlySet<string>): readonly string[] {
   const places = new Set(wanted.map((text) => placeOf(text)));
   return [...wanted, ...[...there].filter((text) => places.has(placeOf(text)))];
@@ -79,7 +86,7 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
   const set = `link set ${TUNNEL_LINK} address ${tunnel.address} mtu ${tunnel.mtu} up`;
   if (state === undefined)
     return [
-      // no addresses of IPv6: nobody else is to be met there
+      // No IPv6 addresses, because the tunnel has no IPv6 neighbours.
       `link add ${TUNNEL_LINK} type vxlan id ${TUNNEL_ID} dstport ${TUNNEL_PORT} nolearning`,
       `link set ${TUNNEL_LINK} addrgenmode none`,
       set,
@@ -88,13 +95,19 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
   return state.isUp && state.mtu === tunnel.mtu ? [] : [`link set ${TUNNEL_LINK} mtu ${tunnel.mtu} up`];
 }
 
-/** The link itself comes and goes with its unit: made by the kernel where it can, else by a program. */
+/**
+ * Only configures the WireGuard interface. Its systemd unit creates and removes it, in the kernel if possible and
+ * otherwise in user space.
+ */
 function meshChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
   if (wireguard === undefined || (state?.isUp === true && state.mtu === wireguard.mtu)) return [];
   return [`link set ${MESH_LINK} mtu ${wireguard.mtu} up`];
 }
 
-/** Whether the link's key, port or peers differ. Endpoints are not compared: a peer behind a router may have told a newer one. */
+/**
+ * Whether the interface's key, port or peers differ from the plan. Endpoints are not compared, because WireGuard may
+ * have learned a newer one from a peer behind NAT.
+ */
 export function differsFromPlan(
   wireguard: NonNullable<MeshPlan["wireguard"]>,
   publicKey: string,

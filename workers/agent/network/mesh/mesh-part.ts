@@ -1,5 +1,6 @@
-// Makes the node's end of the mesh match: key, link, peers, tunnel, routes, rules. Looks first, changes what differs, and leaves beside it
-// the text from which the mesh's unit sets all of it up again when the agent is not there.
+// Reconciles this node's end of the mesh: WireGuard key, interface and peers, VXLAN tunnel, routes and rules. It reads
+// the kernel's state and changes only what differs. It also writes a setup script, with which the mesh's systemd unit
+// can restore everything without the agent.
 
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -25,20 +26,20 @@ export type MeshPorts = {
   readonly clock: Clock;
   readonly lookup: Lookup;
   readonly log: Log;
-  /** Where the private key is, in base64. */
+  /** The path of the file with the base64 private key. */
   readonly keyPath: string;
-  /** Directory of the mesh's files, in the agent's state. */
+  /** The directory for the mesh's files, inside the agent's state directory. */
   readonly directory: string;
-  /** Where units are. */
+  /** The directory for systemd unit files. */
   readonly unitDirectory: string;
-  /** A mesh that did not change is looked at again after this time: looking starts a dozen programs. */
+  /** An unchanged mesh is checked again only after this time, because a check runs a dozen commands. */
   readonly lookAgainMs: number;
 };
 
 type MeshView = Pick<NetworkView, "mesh" | "node">;
 
 const UNIT_TIMEOUT_MS = 30_000;
-/** wireguard-go makes its link some milliseconds after its unit says that it runs. */
+/** wireguard-go creates its interface some milliseconds after systemd reports the unit as running. */
 const LINK_TRIES = 100;
 const LINK_WAIT_MS = 50;
 const WHAT = "make the mesh";
@@ -48,9 +49,9 @@ export class MeshPart implements NetworkPart {
   readonly #ports: MeshPorts;
   readonly #finder: EndpointFinder;
   readonly #echo = new EchoServer();
-  /** Text of the packet rules that this agent put in force. */
+  /** The nftables rules that this agent process loaded last. */
   #rules: string | undefined;
-  /** What was last put in force, and when. */
+  /** The view that was applied last, and when. */
   #inForce: (MeshView & { readonly sinceMs: number }) | undefined;
 
   constructor(ports: MeshPorts) {
@@ -99,7 +100,7 @@ export class MeshPart implements NetworkPart {
     await rm(directory, { recursive: true, force: true });
   }
 
-  /** Peers that measure the way here are a help, and nothing that the mesh stands or falls with. */
+  /** Starts the echo server for peers' measurements. A failure is only logged, because the mesh works without it. */
   async #listenToPeers(mesh: MeshRoutes, nodeId: string): Promise<void> {
     const self = mesh.nodes.find((node) => node.nodeId === nodeId);
     if (self === undefined) return;
@@ -121,7 +122,7 @@ export class MeshPart implements NetworkPart {
     };
   }
 
-  /** True if the link was started, which may have set up more than the link. */
+  /** Returns true if the interface had to be started. Its setup script may then have changed other state too. */
   async #ensureWireguard(
     wireguard: NonNullable<MeshPlan["wireguard"]>,
     plan: MeshPlan,
@@ -159,7 +160,7 @@ export class MeshPart implements NetworkPart {
     );
   }
 
-  /** True if there was something to drop. */
+  /** Removes the WireGuard interface and its unit. Returns true if the interface existed. */
   async #dropWireguard(state: MeshState): Promise<boolean> {
     if (state.mesh === undefined) return false;
     const { run, unitDirectory } = this.#ports;
@@ -187,7 +188,9 @@ export class MeshPart implements NetworkPart {
     this.#rules = text;
   }
 
-  /** Those of links that do not exist yet come after them. */
+  /**
+   * Sets the planned sysctls. Those of davit's own interfaces are set in the "after" phase, once the interfaces exist.
+   */
   async #applySysctls(plan: MeshPlan, when: "before" | "after"): Promise<void> {
     const names = Object.keys(plan.sysctls).filter((name) => name.includes("/conf/davit-") === (when === "after"));
     for (const name of names) await this.#setSysctl(name, plan.sysctls[name] ?? "");
@@ -211,7 +214,7 @@ export class MeshPart implements NetworkPart {
   }
 }
 
-/** Whole or not at all; true if it was not that already. */
+/** Writes a file atomically. Returns true if its content changed. */
 async function writeIfNew(path: string, text: string, mode = 0o600): Promise<boolean> {
   if ((await readIfThere(path)) === text) return false;
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });

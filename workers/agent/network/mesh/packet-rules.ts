@@ -1,11 +1,11 @@
-// The mesh's own packet rules, a small table beside the firewall's: the tunnel's port takes packets from peers only, and TCP connections
-// through the mesh agree on segments that fit. Text for `nft -f`. Pure.
+// Renders the mesh's own small nftables table, separate from the firewall's. It accepts tunnel packets only from peers,
+// and clamps the TCP segment size to the mesh's MTU. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { MESH_LINK, MESH_TABLE, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
 import type { Underlay } from "./plan-mesh.ts";
 
-/** The table whole: it takes the place of what was there in one step. */
+/** Returns input for `nft -f` that replaces the whole table atomically. */
 export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Underlay): string {
   const peers = mesh.nodes.flatMap((node) =>
     node.nodeId === nodeId ? [] : [underlay.endpoints.get(node.nodeId) ?? []].flat(),

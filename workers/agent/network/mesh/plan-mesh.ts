@@ -1,6 +1,6 @@
-// What a node's kernel must hold so that its containers reach those of all other nodes: one WireGuard link with a peer for each node, a
-// VXLAN tunnel inside of it for connections that must keep their client's address, and the routes and rules to choose between them. With
-// encryption off there is only the tunnel, straight on the hosts' own network, and all goes through it. Pure.
+// Plans the kernel state that connects a node's containers to those on other nodes. It has one WireGuard interface with
+// a peer per node, a VXLAN tunnel inside it for connections that must keep the client's address, and routes and rules
+// that choose between them. With encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
@@ -16,24 +16,27 @@ import {
   tunnelAddress,
 } from "./names.ts";
 
-/** What the host itself knows. */
+/** Facts about the hosts' own network, on which the mesh runs. */
 export type Underlay = {
-  /** The smallest MTU of the links that lead to the peers. */
+  /** The smallest MTU of the interfaces that route to the peers. */
   readonly linkMtu: number;
-  /** IPv4 address of each peer's endpoint by node id; a peer whose name did not resolve has none. */
+  /** The IPv4 address of each peer's endpoint, by node id. A peer whose name did not resolve has no entry. */
   readonly endpoints: ReadonlyMap<string, string>;
-  /** net.ipv4.conf.all.rp_filter: the kernel takes the larger of it and a link's own. */
+  /** The value of net.ipv4.conf.all.rp_filter. The kernel uses the larger of this and the interface's own value. */
   readonly reversePathFilter: number;
 };
 
 export type WireguardPeer = {
   readonly publicKey: string;
   readonly allowed: readonly string[];
-  /** "192.0.2.7:51820"; absent while it is not known: the peer then must begin. */
+  /** Such as "192.0.2.7:51820". Absent while unknown; the peer must then start the handshake. */
   readonly endpoint?: string;
 };
 
-/** Texts are in the form in which read-state.ts gives back what is there, so that the two can be compared as sets. */
+/**
+ * The desired kernel state. Its strings have the same format as those from read-state.ts, so the two can be compared as
+ * sets.
+ */
 export type MeshPlan = {
   readonly wireguard?: {
     readonly port: number;
@@ -41,38 +44,43 @@ export type MeshPlan = {
     readonly peers: readonly WireguardPeer[];
   };
   readonly tunnel: { readonly address: string; readonly mtu: number };
-  /** "davit-wg 10.210.0.1/32" */
+  /** Such as "davit-wg 10.210.0.1/32". */
   readonly addresses: readonly string[];
-  /** As `ip route` takes them, the table last: "10.210.2.0/24 dev davit-wg src 10.210.0.1 table 254" */
+  /** Arguments for `ip route`, with the table last: "10.210.2.0/24 dev davit-wg src 10.210.0.1 table 254". */
   readonly routes: readonly string[];
-  /** As `ip rule` takes them: "pref 7302 fwmark 0x101/0x1ff lookup 7301" */
+  /** Arguments for `ip rule`: "pref 7302 fwmark 0x101/0x1ff lookup 7301". */
   readonly rules: readonly string[];
-  /** "10.210.0.2 lladdr 02:64:76:00:00:02" */
+  /** Such as "10.210.0.2 lladdr 02:64:76:00:00:02". */
   readonly neighbours: readonly string[];
-  /** "02:64:76:00:00:02 dst 10.210.0.2" */
+  /** The tunnel's forwarding database entries, such as "02:64:76:00:00:02 dst 10.210.0.2". */
   readonly forwarding: readonly string[];
   readonly sysctls: Readonly<Record<string, string>>;
 };
 
-/** WireGuard over IPv4 takes 60 bytes; 80 leave room for what carriers put around packets, as everybody's 1420 does. */
+/**
+ * WireGuard over IPv4 adds 60 bytes. Reserving 80, like the common MTU of 1420, leaves room for providers'
+ * encapsulation.
+ */
 const WIREGUARD_BYTES = 80;
 const VXLAN_BYTES = 50;
-/** The least that IPv6-capable software expects; below it nothing would work, so nothing is gained. */
+/** The minimum MTU that IPv6-capable software expects. A smaller one would not work, so it is never used. */
 const LEAST_MTU = 1_280;
-/** Main routing table. */
 const MAIN = 254;
 /**
- * Half of the shortest time for which routers commonly remember a UDP flow. For all peers: a link that has just come shakes hands at once, and
- * peers do not go on for a quarter of a minute with what they had agreed on with the one before.
+ * Half the shortest UDP timeout that is common in routers. It is set for all peers, so a new interface starts a
+ * handshake immediately. Otherwise peers would use their old session keys for another 15 seconds.
  */
 const KEEP_ALIVE_SECONDS = 25;
 
-/** MTU of the bridge and its containers on a link: what the encrypted link carries, so that switching encryption needs no new bridge. */
+/**
+ * Returns the MTU of the bridge and its containers. It always allows for WireGuard's overhead, so switching encryption
+ * on or off needs no new bridge.
+ */
 export function bridgeMtu(linkMtu: number): number {
   return Math.max(LEAST_MTU, linkMtu - WIREGUARD_BYTES);
 }
 
-/** `self` absent from the mesh: the node waits for its place in it, and nothing is planned. */
+/** Plans the mesh for a node. Returns undefined if the mesh does not list the node yet. */
 export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): MeshPlan | undefined {
   const self = mesh.nodes.find((node) => node.nodeId === nodeId);
   if (self === undefined) return undefined;
@@ -88,7 +96,8 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
       address: tunnelAddress(self.number),
       mtu: isEncrypted ? mtu - VXLAN_BYTES : underlay.linkMtu - VXLAN_BYTES,
     },
-    // on both: the kernel forgets all routes of a link that loses its last address
+    // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
+    // address.
     addresses: [...(isEncrypted ? [MESH_LINK] : []), TUNNEL_LINK].map((link) => `${link} ${self.meshAddress}/32`),
     routes: reachable.flatMap((peer) => routesTo(peer, self, isEncrypted)),
     rules: planRules(mesh, reachable, tunnelTo),
@@ -127,7 +136,10 @@ function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonl
   ];
 }
 
-/** The tunnel's own packets carry the mark of what is in them: they go first, or they would be led into the tunnel again. */
+/**
+ * Plans the routing rules. The tunnel's outer packets inherit the mark of the inner packet, so their rule must come
+ * first, or they would be routed into the tunnel again.
+ */
 function planRules(
   mesh: MeshRoutes,
   peers: readonly MeshNode[],
@@ -152,8 +164,9 @@ function hex(number: number): string {
 }
 
 /**
- * Clients of published ports come out of the tunnel with addresses that belong elsewhere: a strict filter would drop them. Without
- * bridge-nf-call-iptables containers of one host would get around all rules between them.
+ * Plans the sysctls. Strict reverse path filtering would drop packets from clients of published ports, which leave the
+ * tunnel with external source addresses. Without bridge-nf-call-iptables, traffic between containers on one host would
+ * bypass all rules.
  */
 function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<string, string>> {
   const filter = underlay.reversePathFilter === 1 ? "2" : "0";
@@ -165,7 +178,7 @@ function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<
   };
 }
 
-/** For `wg syncconf`. */
+/** Renders the configuration file for `wg syncconf`. */
 export function renderWireguard(wireguard: NonNullable<MeshPlan["wireguard"]>, privateKey: string): string {
   const head = `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${wireguard.port}\n`;
   const peers = wireguard.peers.map(({ publicKey, allowed, endpoint }) => {

@@ -1,5 +1,5 @@
-// What of the mesh is in the kernel, in the texts that plan-mesh.ts uses: answers of `ip -j`, `bridge -j` and `wg show … dump`. Parsing is
-// pure; asking is one round of programs side by side.
+// Reads the mesh's current state from the kernel with `ip -j`, `bridge -j` and `wg show … dump`, and converts it to the
+// string format of plan-mesh.ts. The commands run in parallel, and the parsers are pure.
 
 import { type HostCommand, mustRun } from "../run-command.ts";
 import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_LINK } from "./names.ts";
@@ -15,7 +15,7 @@ export type WireguardState = {
 export type WireguardPeerState = {
   readonly allowed: readonly string[];
   readonly endpoint?: string;
-  /** Seconds since 1970; 0 means never. */
+  /** The time of the last handshake in Unix seconds, or 0 if there was none. */
   readonly handshakeAt: number;
 };
 
@@ -30,14 +30,14 @@ export type MeshState = {
   readonly forwarding: ReadonlySet<string>;
 };
 
-/** With what else of the host matters to it. */
+/** The mesh's state, plus the facts about other interfaces that planning needs. */
 export type HostState = MeshState & {
-  /** IPv4 addresses on links that are not the mesh's. */
+  /** The IPv4 addresses of all interfaces other than the mesh's. */
   readonly hostAddresses: ReadonlySet<string>;
   readonly mtuOf: (link: string) => number | undefined;
 };
 
-/** A host that has nothing of the mesh. */
+/** The state of a host on which the mesh is not set up. */
 export const EMPTY_STATE: MeshState = {
   mesh: undefined,
   tunnel: undefined,
@@ -65,7 +65,7 @@ function listOf(output: string): readonly Json[] {
   return (JSON.parse(output) as readonly Json[]).filter((entry) => Object.keys(entry).length > 0);
 }
 
-/** `ip -j addr show`: every link with its addresses. */
+/** Parses `ip -j addr show`: every interface with its addresses. */
 export function parseLinks(output: string): ReadonlyMap<string, LinkState & { readonly addresses: readonly string[] }> {
   const links = (JSON.parse(output) as readonly LinkJson[]).map(({ ifname, mtu, address = "", flags, addr_info }) => {
     const addresses = addr_info
@@ -76,7 +76,7 @@ export function parseLinks(output: string): ReadonlyMap<string, LinkState & { re
   return new Map(links);
 }
 
-/** `ip -j route show table all proto 73` */
+/** Parses `ip -j route show table all proto 73`. */
 export function parseRoutes(output: string): ReadonlySet<string> {
   const texts = listOf(output).map((route) => {
     const via = route["gateway"] === undefined ? "" : ` via ${String(route["gateway"])}`;
@@ -86,7 +86,7 @@ export function parseRoutes(output: string): ReadonlySet<string> {
   return new Set(texts);
 }
 
-/** `ip -j rule show`: those whose preference is ours. */
+/** Parses `ip -j rule show` and keeps the rules in davit's priority range. */
 export function parseRules(output: string): ReadonlySet<string> {
   const ours = listOf(output).filter(({ priority }) => Number(priority) >= FIRST_RULE && Number(priority) <= LAST_RULE);
   const texts = ours.map((rule) => {
@@ -104,18 +104,18 @@ function lengthOf(length: Scalar): string {
   return length === undefined ? "" : `/${length}`;
 }
 
-/** `ip -j neigh show dev davit-vx nud permanent` */
+/** Parses `ip -j neigh show dev davit-vx nud permanent`. */
 export function parseNeighbours(output: string): ReadonlySet<string> {
   return new Set(listOf(output).map(({ dst, lladdr }) => `${String(dst)} lladdr ${String(lladdr)}`));
 }
 
-/** `bridge -j fdb show dev davit-vx` */
+/** Parses `bridge -j fdb show dev davit-vx`. */
 export function parseForwarding(output: string): ReadonlySet<string> {
   const entries = listOf(output).filter(({ dst }) => dst !== undefined);
   return new Set(entries.map(({ mac, dst }) => `${String(mac)} dst ${String(dst)}`));
 }
 
-/** `wg show davit-wg dump`: the link's line, then one for each peer; columns are separated by tabs. */
+/** Parses `wg show davit-wg dump`: one line for the interface, then one per peer, with tab-separated columns. */
 export function parseWireguard(output: string): WireguardState | undefined {
   const [head, ...lines] = output.split("\n").filter((line) => line !== "");
   if (head === undefined) return undefined;
@@ -129,7 +129,7 @@ export function parseWireguard(output: string): WireguardState | undefined {
   return { publicKey, port: Number(port), peers: new Map(peers) };
 }
 
-/** Asks the kernel. Links that are not there are `undefined`. */
+/** Reads the current state. A missing interface is `undefined`. */
 export async function readMeshState(run: HostCommand): Promise<HostState> {
   const what = "look at the mesh";
   const [links, routes, rules, neighbours, forwarding, wireguard] = await Promise.all([

@@ -1,5 +1,5 @@
-// What the host knows of the network below the mesh: where each peer's endpoint is, and how large packets to it may be. Names are looked up
-// each time; one that does not resolve now keeps the address it had.
+// Inspects the network that the mesh runs on: resolves each peer's endpoint address and finds the MTU towards it. Names
+// are resolved every time; a name that fails to resolve keeps its last address.
 
 import { lookup } from "node:dns/promises";
 import { isIPv4 } from "node:net";
@@ -8,13 +8,13 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { HostCommand } from "../run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;
-/** Ethernet's, where no route says more. */
+/** The Ethernet MTU, used if no route gives one. */
 const USUAL_MTU = 1_500;
 
-/** IPv4 address of a name; undefined when there is none or the answer takes too long. */
+/** Resolves a name to an IPv4 address. Returns undefined on failure or timeout. */
 export type Lookup = (name: string) => Promise<string | undefined>;
 
-/** The host's own resolver. */
+/** Resolves a name with the host's resolver. */
 export const lookUpName: Lookup = async (name) => {
   const { promise: late, resolve } = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => resolve(undefined), LOOKUP_TIMEOUT_MS);
@@ -38,7 +38,10 @@ export class EndpointFinder {
     this.#log = log;
   }
 
-  /** Address by node id, for every node whose endpoint is one or was ever found. */
+  /**
+   * Returns the addresses by node id. A node is included if its endpoint is an IPv4 address or has resolved at least
+   * once.
+   */
   async find(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
     const found = await Promise.all(
       nodes.map(async ({ nodeId, name, endpoint }): Promise<readonly [string, string] | undefined> => {
@@ -63,7 +66,10 @@ export class EndpointFinder {
   }
 }
 
-/** The smallest MTU of the links that lead to these addresses, or of the default route without any. */
+/**
+ * Returns the smallest MTU of the interfaces that route to these addresses. Without addresses, it uses the default
+ * route.
+ */
 export async function linkMtu(
   run: HostCommand,
   addresses: readonly string[],

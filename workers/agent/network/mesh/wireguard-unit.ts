@@ -1,15 +1,21 @@
-// The mesh's own systemd unit and what it runs: the encrypted link must outlive the agent, come back when its program dies, and be there at
-// boot before containers, with nobody to ask. Texts only. Pure.
+// Renders the mesh's systemd unit and its setup script. The WireGuard interface must outlive the agent, recover if
+// wireguard-go crashes, and be ready at boot before containers start, without the agent's help. Pure.
 
 import type { Changes } from "./changes.ts";
 import { MESH_LINK } from "./names.ts";
 
 export const WIREGUARD_UNIT_NAME = "davit-wireguard.service";
 
-/** Bytes of a socket's queue: with the kernel's own 208 KiB wireguard-go loses a seventh of the packets at full speed. */
+/**
+ * The socket receive buffer size. With the kernel's default of 208 KiB, wireguard-go drops a seventh of the packets at
+ * full speed.
+ */
 const QUEUE_BYTES = 4_194_304;
 
-/** The condition makes the link by the kernel's module: where that works, the unit is done and there is no program to run. */
+/**
+ * Renders the unit. ExecCondition tries to create the interface with the kernel module; if that works, wireguard-go is
+ * not started.
+ */
 export function renderUnit(setupPath: string): string {
   return `[Unit]
 Description=davit mesh (WireGuard)
@@ -33,7 +39,7 @@ WantedBy=multi-user.target
 `;
 }
 
-/** Puts everything onto a link that has just come. What is there already is no error. */
+/** Renders the script that configures a newly created interface. It ignores errors about entries that already exist. */
 export function renderSetup(configPath: string, all: Changes): string {
   return `# Written by the davit agent: what the mesh was when it last changed.
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
